@@ -200,11 +200,12 @@ function canFound(processes: readonly SimProcess[]): boolean {
 
 /** Returns the nodes with a disk that does not belong to the cluster. They run, but must not disturb the others. */
 function waitingMembers({ processes, safety }: Simulation): readonly number[] {
-  const { configuration, configurations } = safety.ghost;
+  const { configuration, openConfigurations } = safety.ghost;
   if (configuration === undefined) return [];
-  const known = new Set(
-    configurations.flatMap((each) => membersOf(each.configuration).map(({ id }) => id)),
-  );
+  const known = new Set([
+    ...openConfigurations.flatMap((each) => membersOf(each).map(({ id }) => id)),
+    ...(configuration.removed ?? []),
+  ]);
   return processes
     .filter(({ disk, isDamaged }) => {
       const view = safety.ghost.viewOn(disk.durable);

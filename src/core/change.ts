@@ -18,6 +18,7 @@ import {
   membersOf,
   nextConfiguration,
   withAddresses,
+  withRemoved,
 } from "./membership.ts";
 import { newProgress } from "./progress.ts";
 import { majority } from "./quorum.ts";
@@ -93,11 +94,15 @@ function cancelChange(state: RaftState): ChangeAnswer {
   if (change?.state !== "pending") return "no change";
   if (leadership.transfer !== undefined) return "transferring";
 
+  const cancelled: Configuration = { ...configuration, change: { ...change, state: "cancelled" } };
+  // A former leader may have sent the next configuration to the new members. They get no more entries, so they would keep it, and
+  // voters would ask for votes forever. Every member tells a removed one to stop.
+  const isInherited = latest(state.configurations).index < leadership.firstIndex;
+  const strays = isInherited
+    ? change.add.map(({ member }) => member.id).filter((id) => !has(membersOf(cancelled), id))
+    : [];
   // The voters stay the same, so the configuration before this one need not be committed.
-  appendConfiguration(state, leadership, {
-    ...configuration,
-    change: { ...change, state: "cancelled" },
-  });
+  appendConfiguration(state, leadership, withRemoved(cancelled, strays));
   return "accepted";
 }
 

@@ -127,7 +127,8 @@ export function nextConfiguration(configuration: Configuration): Configuration |
   return undefined;
 }
 
-function withRemoved(configuration: Configuration, ids: readonly NodeId[]): Configuration {
+/** Returns the configuration in which these members are removed for good, too. */
+export function withRemoved(configuration: Configuration, ids: readonly NodeId[]): Configuration {
   if (ids.length === 0) return configuration;
   return { ...configuration, removed: [...(configuration.removed ?? []), ...ids] };
 }

@@ -1,7 +1,7 @@
 /** The status of a node, with the names of members instead of their ids in the core. */
 
 import { nameOf } from "../core/founding.ts";
-import { has, membersOf } from "../core/membership.ts";
+import { has, isVoter } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
@@ -62,11 +62,12 @@ export function statusOf(
 }
 
 /**
- * Whether a member has data of the cluster, but does not belong to it, because its addition was cancelled. While a leader sends
- * messages, the member may only have an old part of the log.
+ * Whether a member has data of the cluster, but does not belong to it, because its addition was cancelled or overwritten. Its
+ * own log may still say that it is being added. While a leader sends messages, the member may only have an old part of the log.
  */
 function isOutside(state: Readonly<RaftState>): boolean {
   const { log, options, now, leaderContact } = state;
-  const isListed = has(membersOf(configurationOf(state)), options.id);
+  const configuration = configurationOf(state);
+  const isListed = isVoter(configuration, options.id) || has(configuration.learners, options.id);
   return log.lastIndex > 0 && !isListed && now - leaderContact >= options.electionTimeoutMs;
 }

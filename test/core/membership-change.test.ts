@@ -352,6 +352,31 @@ describe("cancelling", () => {
     expect(stateOfChange(a)).toBe("cancelled");
   });
 
+  test("rule 85: a later leader that cancels a change removes the new voters, which may have a joint configuration", () => {
+    const network = cluster("abc", "d");
+    const [b, d] = [network.server("b"), network.server("d")];
+    change(network.server("a"), { add: "d" });
+    network.drops = ({ to }) => steps(network.server("a")).length > 2 && to !== "a" && to !== "d";
+    network.settle();
+    expect(inForce(d)).toBe("abcd|abc");
+    network.heal().isolate("a").isolate("d").elect("b");
+    expect(inForce(b)).toBe("abc");
+    cancel(b);
+    network.settle();
+    expect(isRemoved(b.state.configurations, b.state.commitIndex, "d")).toBe(true);
+  });
+
+  test("a promotion that a later leader cancels leaves a learner", () => {
+    const network = cluster("abc", "", "x").isolate("x");
+    const b = network.server("b");
+    change(network.server("a"), { add: "x" });
+    network.settle().elect("b");
+    cancel(b);
+    network.settle();
+    expect(inForce(b)).toBe("abc+x");
+    expect(isRemoved(b.state.configurations, b.state.commitIndex, "x")).toBe(false);
+  });
+
   test("a cancelled promotion leaves a learner", () => {
     const network = cluster("a", "", "x").isolate("x");
     change(network.server("a"), { add: "x" });
