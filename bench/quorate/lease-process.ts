@@ -4,10 +4,10 @@
  */
 
 import { hostname } from "node:os";
-import { Calls } from "../../src/client/calls.ts";
 import type { LogIndex } from "../../src/core/types.ts";
 import { messageOf } from "../../src/errors.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/name.ts";
 import type { LeaseJob, LoadResult } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";
 
@@ -16,7 +16,7 @@ const TTL_MS = 15_000;
 const RENEWED_AFTER_MS = TTL_MS / 3;
 
 const [count = "", ...endpoints] = process.argv.slice(2);
-const calls = new CoordinationCalls(new Calls(endpoints));
+const calls = new CoordinationCalls(storeCalls(endpoints));
 const holder = { ttlMs: TTL_MS, host: hostname(), process: process.pid };
 let leases: readonly LogIndex[] = [];
 let timer: NodeJS.Timeout | undefined;

@@ -1,9 +1,10 @@
 /** A client of quorate with a lease, which takes and releases locks. */
 
 import { hostname } from "node:os";
-import { Calls } from "../../src/client/calls.ts";
+import type { Calls } from "../../src/client/calls.ts";
 import type { LogIndex } from "../../src/core/types.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/name.ts";
 
 /** The longest possible lease. It need not be renewed during a run. */
 const TTL_MS = 24 * 60 * 60 * 1000;
@@ -21,7 +22,7 @@ export class LockClient {
   }
 
   static async connect(endpoints: readonly string[]): Promise<LockClient> {
-    const connection = new Calls(endpoints);
+    const connection = storeCalls(endpoints);
     const calls = new CoordinationCalls(connection);
     const holder = { ttlMs: TTL_MS, host: hostname(), process: process.pid };
     return new LockClient(connection, calls, await calls.grant(holder));

@@ -18,6 +18,7 @@ export function observed<Result, Query, Answer>(
   let onFlush: ((index: number) => void) | undefined;
   const { durable } = machine;
   return {
+    name: machine.name,
     formatVersion: machine.formatVersion,
     durable: durable && {
       open: (storeId) => durable.open(storeId),

@@ -5,6 +5,7 @@
  * it still does has an effect.
  */
 
+import { UNNAMED } from "../../src/interfaces/state-machine.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { idOf as memberId } from "../../src/node/members.ts";
 import { RaftNode } from "../../src/node/node.ts";
@@ -244,7 +245,7 @@ export class SimProcess {
       });
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)
-        await foundElsewhere(storage(), this.name, this.#parts.places());
+        await foundElsewhere(storage(), this.name, this.#parts.places(), stateMachine.name);
       incarnation.node = await startNode({
         stateMachine: observed(
           withSlowSnapshots(
@@ -395,9 +396,10 @@ async function foundElsewhere(
   storage: Storage,
   name: string,
   places: readonly Place[],
+  stateMachine: string = UNNAMED,
 ): Promise<void> {
   const storeId = "f".repeat(32);
-  const identity = { clusterId: "quorate", name, newStoreId: storeId };
+  const identity = { clusterId: "quorate", name, stateMachine, newStoreId: storeId };
   await storage.open(identity);
   const voters = places.map((place) => ({
     id: memberId(place.name, storeId),

@@ -37,6 +37,7 @@ export function slowed<Result, Query, Answer>(
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
     durable: machine.durable,
+    name: machine.name,
     formatVersion: machine.formatVersion,
   };
 }
@@ -83,6 +84,7 @@ export function withSlowSnapshots<Result, Query, Answer>(
     },
     restore: (chunks) => machine.restore(chunks),
     durable: machine.durable,
+    name: machine.name,
     formatVersion: machine.formatVersion,
   };
 }

@@ -1,9 +1,10 @@
 /** Connects clients of the store, each in a simulated process of its own. */
 
-import { Calls } from "../../src/client/calls.ts";
+import type { Calls } from "../../src/client/calls.ts";
 import type { ClientOptions } from "../../src/client/options.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
 import { KvClient } from "../../src/kv/client.ts";
+import { storeCalls } from "../../src/kv/name.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { Actor } from "../engine/scheduler.ts";
@@ -55,7 +56,7 @@ export function connect(
     maxPending: 1000,
   });
   const kv = KvClient.connect(optionsWith(rng));
-  const calls = new Calls(optionsWith(new Rng(seed, `commands of client ${number}`)));
+  const calls = storeCalls(optionsWith(new Rng(seed, `commands of client ${number}`)));
   const renewals = new Rng(seed, `renewals of client ${number}`);
   const maxDelayMs = driftPpm === 0 ? 0 : renewals.pick([0, 0.6 * LEASE_TTL_MS]);
   const handles = handlesOf(calls, number, renewals, maxDelayMs);

@@ -4,6 +4,7 @@ import { receiveBackup } from "../client/backup-receiver.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
+import { STORE_NAME } from "../kv/name.ts";
 import { foundFrom } from "../node/recovery.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
@@ -45,8 +46,9 @@ export async function backup(args: readonly string[]): Promise<number> {
     const captured = await captureAt(link, endpoints, timeoutMs);
     const createdAt = Date.now();
     const bytes = await writeBackup(path, { ...captured, createdAt }, { force });
-    const { index } = captured;
-    if (values.json === true) print(JSON.stringify({ file: path, index, createdAt, bytes }));
+    const { index, stateMachine } = captured;
+    if (values.json === true)
+      print(JSON.stringify({ file: path, stateMachine, index, createdAt, bytes }));
     else print(`Wrote the state at log index ${index} to ${path} (${bytes} bytes).`);
     return 0;
   } catch (error) {
@@ -115,9 +117,19 @@ export async function restore(args: readonly string[]): Promise<number> {
 correct the clock, empty ${folder} and restore again. Otherwise, fencing tokens can be lower than before.
 `);
   }
+  const restored = `Restored the state of ${new Date(createdAt).toISOString()}. ${name} is the only member of a new cluster.
+Do not restore the backup on other machines: their members receive the data when you add them.`;
+  if (captured.stateMachine !== STORE_NAME) {
+    print(`${restored}
+
+The data belongs to the state machine "${captured.stateMachine}", so only your own program can use it. Next steps:
+  1. Start it with the id ${name}, the address ${address} and fileStorage(${JSON.stringify(folder)}).
+  2. Start new members with empty folders and the option join: ["${address}"].
+  3. Add them: quorate members add ID=HOST:PORT ... --endpoints ${address}`);
+    return 0;
+  }
   const options = clusterId === DEFAULT_CLUSTER_ID ? "" : ` --cluster-id ${clusterId}`;
-  print(`Restored the state of ${new Date(createdAt).toISOString()}. ${name} is the only member of a new cluster.
-Do not restore the backup on other machines: their members receive the data when you add them.
+  print(`${restored}
 
 Next steps:
   1. Start it:           quorate node --id ${name} --peers ${name}=${address} --data ${folder}${options}

@@ -17,10 +17,10 @@ import { crc32 } from "node:zlib";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { syncFolder } from "../util/folders.ts";
-import { arrayFrom, decode, encode, naturalFrom } from "../util/msgpack.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../util/msgpack.ts";
 
 const FORMAT = "quorate-backup";
-const VERSION = 1;
+const VERSION = 2;
 const HEADER_BYTES = 8;
 
 /** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */
@@ -38,7 +38,7 @@ export interface Backup extends CapturedState {
  */
 export async function writeBackup(
   path: string,
-  { createdAt, index, term, time, chunks }: Backup,
+  { createdAt, index, term, time, stateMachine, chunks }: Backup,
   { force }: { readonly force: boolean },
 ): Promise<number> {
   const temporary = `${path}.${process.pid}.incomplete`;
@@ -55,7 +55,7 @@ export async function writeBackup(
         await file.appendFile(Buffer.concat([header, bytes]));
         size += HEADER_BYTES + bytes.length;
       };
-      await write(encode([FORMAT, VERSION, createdAt, index, term, time]));
+      await write(encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine]));
       for await (const chunk of chunks) if (chunk.length > 0) await write(chunk);
       await write(new Uint8Array());
       await file.sync();
@@ -90,19 +90,20 @@ export async function readBackup(path: string): Promise<Backup> {
   let header: readonly unknown[] | undefined;
   for await (const bytes of blocksIn(path)) header ??= headerFrom(path, bytes);
   if (header === undefined) throw damaged(path, "it has no description");
-  const [createdAt, index, term, time] = header.map(naturalFrom) as [
+  const [createdAt, index, term, time] = header.slice(0, 4).map(naturalFrom) as [
     number,
     number,
     number,
     number,
   ];
-  return { createdAt, index, term, time, chunks: chunksIn(path) };
+  const stateMachine = stringFrom(header[4]);
+  return { createdAt, index, term, time, stateMachine, chunks: chunksIn(path) };
 }
 
 function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   const [format, version, ...fields] = arrayFrom(decode(bytes));
   if (format !== FORMAT) throw damaged(path, "it is not a backup");
-  if (version === VERSION && fields.length === 4) return fields;
+  if (version === VERSION && fields.length === 5) return fields;
   const problem = `has version ${String(version)} of the format, expected version ${VERSION}`;
   throw new RaftError("RAFT_FORMAT_VERSION", `the backup ${path} ${problem}`);
 }

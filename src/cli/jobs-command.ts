@@ -1,10 +1,11 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
-import { Calls } from "../client/calls.ts";
+import type { Calls } from "../client/calls.ts";
 import type { KvCommand } from "../kv/command-codec.ts";
 import { deleteDeadLetters, listDeadLetters, listJobs, listQueues } from "../kv/jobs/lists.ts";
 import { MAX_DEAD_LETTERS } from "../kv/jobs/pace.ts";
 import type { JobList, JobStatus, QueueStatus } from "../kv/jobs/queries.ts";
+import { storeCalls } from "../kv/name.ts";
 import { proposeCommand } from "../kv/propose.ts";
 import type { KvResult } from "../kv/results.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
@@ -54,7 +55,7 @@ export async function jobs(args: readonly string[]): Promise<number> {
   const { sagas = false } = values;
   if (sagas && name !== "delete-dead") throw new UsageError(`jobs ${name} does not take --sagas`);
   const { tls, ...options } = clientOptions(values);
-  const calls = new Calls({ ...options, link: new TcpClientLink({ tls }) });
+  const calls = storeCalls({ ...options, link: new TcpClientLink({ tls }) });
   try {
     const [queue = "", id] = operands;
     const output = await action.run(calls, queue, id, sagas);

@@ -1,9 +1,9 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
-import { Calls } from "../client/calls.ts";
 import { CoordinationCalls } from "../kv/coordination-calls.ts";
 import type { LockEntry } from "../kv/locks/locks.ts";
 import type { LockList } from "../kv/locks/queries.ts";
+import { storeCalls } from "../kv/name.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";
@@ -22,7 +22,7 @@ export async function locks(args: readonly string[]): Promise<number> {
   const isJson = values.json === true;
   const run = actionFrom(positionals);
   const { tls, ...options } = clientOptions(values);
-  const calls = new Calls({ ...options, link: new TcpClientLink({ tls }) });
+  const calls = storeCalls({ ...options, link: new TcpClientLink({ tls }) });
   try {
     return await run(new CoordinationCalls(calls), isJson);
   } catch (error) {

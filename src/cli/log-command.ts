@@ -46,7 +46,7 @@ export async function log(args: readonly string[]): Promise<number> {
     if (values.verify) return await verify(found, values.json);
     const { lastIndex } = found.state;
     const entries = await found.entries(from ?? Math.max(1, lastIndex - limit + 1), limit);
-    const described = entries.map(describeEntry);
+    const described = entries.map((entry) => describeEntry(entry, found.header.stateMachine));
     if (values.json) print(JSON.stringify({ ...summaryOf(found), entries: described }));
     else print([...headOf(found), "", ...rowsOf(described)].join("\n"));
     if (found.damage.length === 0) return 0;
@@ -65,6 +65,7 @@ function summaryOf({ header, state, damage }: LogInspection) {
   return {
     id: header.name,
     clusterId: header.clusterId,
+    stateMachine: header.stateMachine ?? null,
     currentTerm,
     votedFor: votedFor === undefined ? null : nameOf(votedFor),
     commitIndex,
@@ -77,11 +78,13 @@ function summaryOf({ header, state, damage }: LogInspection) {
 }
 
 function headOf(found: LogInspection): readonly string[] {
-  const { id, clusterId, currentTerm, votedFor, members, ...indexes } = summaryOf(found);
+  const { id, clusterId, stateMachine, currentTerm, votedFor, members, ...indexes } =
+    summaryOf(found);
   const { firstIndex, lastIndex, commitIndex, snapshotIndex } = indexes;
   const range = lastIndex < firstIndex ? "none" : `${firstIndex} to ${lastIndex}`;
   return table([
     ["member", `${id} of the cluster ${JSON.stringify(clusterId)}`],
+    ["state machine", stateMachine ?? "unknown"],
     ["term", `${currentTerm}, ${votedFor === null ? "without a vote" : `voted for ${votedFor}`}`],
     ["members", members.length === 0 ? "none yet" : members.join(", ")],
     ["snapshot", snapshotIndex === 0 ? "none" : `up to entry ${snapshotIndex}`],

@@ -7,6 +7,7 @@ import { has, membersOf } from "../core/membership.ts";
 import type { Configuration, Entry } from "../core/types.ts";
 import { decodeCommand } from "../kv/command-codec.ts";
 import { FORMAT_VERSION } from "../kv/format.ts";
+import { STORE_NAME } from "../kv/name.ts";
 import { isObject } from "../util/check-options.ts";
 
 /** Maximum length of the description of an entry. */
@@ -22,7 +23,8 @@ export interface DescribedEntry {
   readonly content: Readonly<Record<string, unknown>>;
 }
 
-export function describeEntry(entry: Entry): DescribedEntry {
+/** `stateMachine` is the name in the log. The command of another state machine can look like one of the store. */
+export function describeEntry(entry: Entry, stateMachine: string = STORE_NAME): DescribedEntry {
   const { index, term, kind } = entry;
   switch (kind) {
     case "no-op":
@@ -30,7 +32,7 @@ export function describeEntry(entry: Entry): DescribedEntry {
     case "configuration":
       return { index, term, type: kind, content: { members: namesIn(entry.configuration) } };
     case "command":
-      return { index, term, ...describeCommand(entry.payload) };
+      return { index, term, ...describeCommand(entry.payload, stateMachine === STORE_NAME) };
   }
 }
 
@@ -52,13 +54,16 @@ export function namesIn(configuration: Configuration): readonly string[] {
 }
 
 /** The payload is a command of the store, another command of a client, or has been proposed without `withClients`. */
-function describeCommand(payload: Uint8Array): Pick<DescribedEntry, "type" | "content"> {
+function describeCommand(
+  payload: Uint8Array,
+  isStore: boolean,
+): Pick<DescribedEntry, "type" | "content"> {
   const session = decodeSessionCommand(payload);
   if (session?.type === "open") return { type: "open-session", content: {} };
   if (session?.type === "close")
     return { type: "close-session", content: { session: session.sessionId } };
   const bytes = session?.payload ?? payload;
-  const command = decodeCommand(bytes, FORMAT_VERSION);
+  const command = isStore ? decodeCommand(bytes, FORMAT_VERSION) : undefined;
   if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
   const { type, ...fields } = command;
   return { type, content: plain(fields) as DescribedEntry["content"] };

@@ -1,10 +1,10 @@
 /** `quorate members`: lists the members of a cluster and changes them. */
 
 import { styleText } from "node:util";
+import { RaftClient } from "../client/client.ts";
 import type { RemoteStatus } from "../client/status.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../interfaces/members.ts";
 import { isRaftError } from "../errors.ts";
-import { KvClient } from "../kv/client.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { addressFrom } from "../util/address.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
@@ -25,7 +25,7 @@ interface Action {
   readonly min: number;
   readonly max: number;
   /** Changes the members and returns what has happened. */
-  run(client: KvClient, operands: readonly string[], learner: boolean): Promise<Done>;
+  run(client: RaftClient, operands: readonly string[], learner: boolean): Promise<Done>;
 }
 
 interface Done extends MembersChanged {
@@ -52,7 +52,7 @@ export async function members(args: readonly string[]): Promise<number> {
     throw new UsageError("only members add takes --learner");
   const { tls, timeoutMs, endpoints } = clientOptions(values);
   const isPatient = action !== undefined && values.timeout === undefined;
-  const client = KvClient.connect({
+  const client = RaftClient.connect({
     endpoints,
     timeoutMs: isPatient ? CHANGE_TIMEOUT_MS : timeoutMs,
     link: new TcpClientLink({ tls }),
@@ -91,19 +91,26 @@ function actionFrom(name: string, operands: readonly string[]): Action {
   throw new UsageError(`members ${name} takes ${action.operands}, got ${got}`);
 }
 
-async function add(client: KvClient, operands: readonly string[], learner: boolean): Promise<Done> {
+async function add(
+  client: RaftClient,
+  operands: readonly string[],
+  learner: boolean,
+): Promise<Done> {
   const added = operands.map(memberFrom).map((member) => ({ ...member, learner }));
   const changed = await client.changeMembers({ add: added });
   const role = learner ? " as a learner, which receives all data but does not vote" : "";
   return { ...changed, text: `Added ${namesOf(added)}${role}.` };
 }
 
-async function remove(client: KvClient, names: readonly string[]): Promise<Done> {
+async function remove(client: RaftClient, names: readonly string[]): Promise<Done> {
   const changed = await client.changeMembers({ remove: names });
   return { ...changed, text: `Removed ${names.join(", ")}. The data there can be deleted now.` };
 }
 
-async function replace(client: KvClient, [name = "", successor]: readonly string[]): Promise<Done> {
+async function replace(
+  client: RaftClient,
+  [name = "", successor]: readonly string[],
+): Promise<Done> {
   const added = successor === undefined ? await samePlace(client, name) : memberFrom(successor);
   const change: MemberChange = { remove: [name], add: [added] };
   const changed = await client.changeMembers(change);
@@ -114,13 +121,13 @@ async function replace(client: KvClient, [name = "", successor]: readonly string
   return { ...changed, text };
 }
 
-async function cancel(client: KvClient): Promise<Done> {
+async function cancel(client: RaftClient): Promise<Done> {
   return { ...(await client.cancelMemberChange()), text: "Cancelled the change." };
 }
 
 /** Returns the present name and address of a member whose disk is new. */
 async function samePlace(
-  client: KvClient,
+  client: RaftClient,
   name: string,
 ): Promise<{ readonly id: string; readonly address: string }> {
   const status = await client.waitForLeader();
@@ -139,7 +146,7 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
 }
 
 /** Prints the members according to the leader. Without a leader, prints what the first member that answers knows. */
-async function list(client: KvClient, isJson: boolean): Promise<number> {
+async function list(client: RaftClient, isJson: boolean): Promise<number> {
   const [leader, any] = await Promise.allSettled([client.waitForLeader(), client.status()]);
   const answer = leader.status === "fulfilled" ? leader : any;
   if (answer.status === "rejected") throw answer.reason;

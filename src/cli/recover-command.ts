@@ -3,12 +3,8 @@
 import { basename, resolve } from "node:path";
 import { membersOf } from "../core/membership.ts";
 import { isRaftError, RaftError } from "../errors.ts";
-import type { LoggedResult } from "../client/sessions.ts";
-import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
-import type { KvQuery } from "../kv/keys/queries.ts";
-import type { KvResult } from "../kv/results.ts";
-import type { KvStore } from "../kv/store.ts";
+import { STORE_NAME } from "../kv/name.ts";
 import { idOf } from "../node/members.ts";
 import { foundFrom, mostRecent, stateAtEnd } from "../node/recovery.ts";
 import type { Survivor } from "../node/recovery.ts";
@@ -94,8 +90,7 @@ export async function* recoverFolders({
       const { stateMachine } = storeIn(path);
       const stateIndex = (await stateMachine.durable?.open(storeId)) ?? 0;
       try {
-        const machine = checked(stateMachine, stateIndex > 0);
-        const captured = await stateAtEnd(storage, state, machine, stateIndex);
+        const captured = await stateAtEnd(storage, state, stateMachine, stateIndex);
         const options = { wallTime: Date.now(), random: systemRandom };
         await foundFrom(fileStorage(place), { clusterId, name, address }, captured, options);
       } finally {
@@ -116,7 +111,12 @@ async function openFolder(folder: MemberFolder, clusterId: string): Promise<Open
     throw new RaftError("RAFT_RECOVERY_REFUSED", `${path} contains no data of a member`);
   const storage = fileStorage(path);
   try {
-    const identity = { clusterId, name, newStoreId: randomId(systemRandom) };
+    const identity = {
+      clusterId,
+      name,
+      stateMachine: STORE_NAME,
+      newStoreId: randomId(systemRandom),
+    };
     const { state, storeId } = await storage.open(identity);
     return { name, path, storage, storeId, state, id: idOf(name, storeId) };
   } catch (error) {
@@ -124,38 +124,10 @@ async function openFolder(folder: MemberFolder, clusterId: string): Promise<Open
       const text = `${path} is in use: stop ${name} first`;
       throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
     }
+    if (isRaftError(error, "RAFT_WRONG_STATE_MACHINE")) {
+      const text = `${path} is not a folder of the key-value store, which is all that this command can recover: restore a backup instead`;
+      throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
+    }
     throw error;
   }
-}
-
-/**
- * Wraps the state machine of the key-value store, so that the log of another state machine is refused. The store ignores
- * commands that it cannot decode, so the new cluster would be empty. `hasState`: the store has found its data.
- */
-function checked(store: KvStore["stateMachine"], hasState: boolean): StateMachine {
-  let isForeign = false;
-  let isKnown = hasState;
-  return {
-    durable: store.durable,
-    query: (query, index) => store.query(query as KvQuery, index),
-    restore: async (chunks) => {
-      await store.restore(chunks);
-      isKnown = true;
-    },
-    apply: async (commands) => {
-      const results: readonly LoggedResult<KvResult>[] = await store.apply(commands);
-      for (const result of results) {
-        const isRefused = "type" in result && result.type === "refused";
-        if (isRefused && result.reason === "invalid-command") isForeign = true;
-        else isKnown = true;
-      }
-      return results;
-    },
-    snapshot: () => {
-      if (!isForeign || isKnown) return store.snapshot();
-      const text =
-        "the log contains no command of the key-value store, but those of another program";
-      throw new RaftError("RAFT_RECOVERY_REFUSED", text);
-    },
-  };
 }

@@ -1,7 +1,7 @@
 /** `quorate schedules`: lists the schedules of jobs with their next occurrences. */
 
-import { Calls } from "../client/calls.ts";
 import { listSchedules } from "../kv/jobs/schedule.ts";
+import { storeCalls } from "../kv/name.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall } from "./failures.ts";
@@ -14,7 +14,7 @@ export async function schedules(args: readonly string[]): Promise<number> {
   const { values } = parse({ args: [...args], options: CLIENT_OPTIONS });
   const isJson = values.json === true;
   const { tls, ...options } = clientOptions(values);
-  const calls = new Calls({ ...options, link: new TcpClientLink({ tls }) });
+  const calls = storeCalls({ ...options, link: new TcpClientLink({ tls }) });
   try {
     const found = (await listSchedules(calls)).map(({ last, next, ...schedule }) => ({
       ...schedule,

@@ -1,10 +1,12 @@
 /** `quorate status`: prints the state of each endpoint. */
 
 import { styleText } from "node:util";
+import { Calls } from "../client/calls.ts";
+import { RaftClient } from "../client/client.ts";
 import { linkToMember } from "../client/link-to-member.ts";
+import { encodeMemberRequest } from "../client/member-requests.ts";
 import type { RemoteStatus } from "../client/status.ts";
 import type { RaftError } from "../errors.ts";
-import { KvClient } from "../kv/client.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
@@ -18,6 +20,9 @@ export type Report =
 
 /** Maximum time to wait for a member to become ready unless `--timeout` is given. It first has to read its data. */
 const READY_TIMEOUT_MS = 60_000;
+
+/** Maximum time in milliseconds to ask a member why it is not ready. */
+const LAST_QUESTION_MS = 2000;
 
 /** Returns 0 if at least one endpoint has answered, or with `--ready`, if the members at all endpoints are ready. */
 export async function status(args: readonly string[]): Promise<number> {
@@ -37,25 +42,35 @@ export async function status(args: readonly string[]): Promise<number> {
   return problems.length === 0 && reports.some((report) => "status" in report) ? 0 : 1;
 }
 
-/**
- * Waits until a member is ready, like `RaftNode.ready`: a member answers a linearizable read when it has applied everything that
- * is committed. Returns the reason if that takes too long.
- */
+/** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */
 async function untilReady(
   endpoint: string,
   timeoutMs: number,
   tls: TlsOptions | undefined,
 ): Promise<string | undefined> {
   const link = linkToMember(endpoint, new TcpClientLink({ tls }));
-  const client = KvClient.connect({ endpoints: [endpoint], timeoutMs, link });
+  const calls = new Calls({ endpoints: [endpoint], timeoutMs, link });
+  const query = encodeMemberRequest(1, { type: "ready" });
   try {
-    await client.get("ready");
+    await calls.run({ type: "members", query, repetition: query }, () => undefined);
     return undefined;
-  } catch (error) {
-    return `the member at ${endpoint} is not ready: ${describeFailure(error)}`;
+  } catch {
+    const report = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), tls);
+    const reason =
+      "status" in report
+        ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(report.status)}`
+        : describeFailure(report.error);
+    return `the member at ${endpoint} is not ready: ${reason}`;
   } finally {
-    await client.close();
+    await calls.close();
   }
+}
+
+function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): string {
+  if (waitingFor !== undefined) return waitingFor;
+  return leaderHint === undefined
+    ? "it knows no leader"
+    : `it has applied the log up to ${lastApplied}`;
 }
 
 /** Asks once without retries, because the status is about this moment. */
@@ -66,7 +81,7 @@ export async function ask(
 ): Promise<Report> {
   const failed = new AbortController();
   const link = linkToMember(endpoint, new TcpClientLink({ tls }), (error) => failed.abort(error));
-  const client = KvClient.connect({ endpoints: [endpoint], timeoutMs, link });
+  const client = RaftClient.connect({ endpoints: [endpoint], timeoutMs, link });
   try {
     return { endpoint, status: await client.status({ signal: failed.signal }) };
   } catch (error) {

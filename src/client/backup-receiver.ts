@@ -3,7 +3,7 @@
 import type { Clock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
-import { arrayFrom, malformed, naturalFrom } from "../util/msgpack.ts";
+import { arrayFrom, malformed, naturalFrom, stringFrom } from "../util/msgpack.ts";
 import { connectToMember } from "./member-connection.ts";
 import type { MemberConnection } from "./member-connection.ts";
 
@@ -20,9 +20,15 @@ export async function receiveBackup(
   const connection = await connectToMember(link, address, options);
   try {
     const { index, value } = await connection.request({ type: "backup", part: 0 });
-    const [term, time] = arrayFrom(value);
+    const [term, time, name] = arrayFrom(value);
     const chunks = chunksFrom(connection);
-    return { index, term: naturalFrom(term), time: naturalFrom(time), chunks };
+    return {
+      stateMachine: stringFrom(name),
+      index,
+      term: naturalFrom(term),
+      time: naturalFrom(time),
+      chunks,
+    };
   } catch (error) {
     connection.close();
     throw error;

@@ -13,7 +13,7 @@ const MAX_IDLE_MS = 60_000;
 
 interface Part {
   readonly index: LogIndex;
-  /** [term, time] for part 0, then bytes, then `null` after the last ones. */
+  /** [term, time, name of the state machine] for part 0, then bytes, then `null` after the last ones. */
   readonly value: unknown;
 }
 
@@ -59,12 +59,12 @@ export class BackupSender {
 
   async #begin(): Promise<Part> {
     this.#release();
-    const { index, term, time, chunks } = await this.#capture();
+    const { index, term, time, stateMachine, chunks } = await this.#capture();
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#index = index;
     this.#next = 1;
     if (this.#isClosed) this.#release();
-    return { index, value: [term, time] };
+    return { index, value: [term, time, stateMachine] };
   }
 
   #release(): void {

@@ -45,9 +45,9 @@ export class Calls {
   #polls: Dispatcher | undefined;
   readonly #closing = new AbortController();
 
-  /** `moreRules` are those of options that the caller reads itself. */
-  constructor(options: ConnectOptions, moreRules: Rules = {}) {
-    this.settings = clientSettingsOf(options, moreRules);
+  /** Takes the arguments of `clientSettingsOf`. */
+  constructor(options: ConnectOptions, moreRules: Rules = {}, fixedName?: string) {
+    this.settings = clientSettingsOf(options, moreRules, fixedName);
     const answerTimeoutMs = this.settings.attemptTimeoutMs;
     this.#dispatcher = new Dispatcher({
       ...this.settings,

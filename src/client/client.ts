@@ -32,7 +32,8 @@ import type { RemoteStatus } from "./status.ts";
  * A client of a state machine whose members were started with `withClients`. It can run in any process that reaches them.
  *
  * ```ts
- * const counter = RaftClient.connect<Counter>(["10.0.0.1:7000", "10.0.0.2:7000"]);
+ * const endpoints = ["10.0.0.1:7000", "10.0.0.2:7000"];
+ * const counter = RaftClient.connect<Counter>({ endpoints, stateMachine: "counter" });
  * const { index, result } = await counter.propose(Uint8Array.of(5));
  * const { answer } = await counter.read();
  * await counter.close();
@@ -52,6 +53,7 @@ import type { RemoteStatus } from "./status.ts";
  * - `RAFT_TOO_LARGE`: the command or the query is too large.
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
  *   client received an answer.
+ * - `RAFT_WRONG_STATE_MACHINE`: the members run another state machine than the one in the option `stateMachine`.
  * - `RAFT_HANDSHAKE_REFUSED`, `RAFT_WRONG_CLUSTER` and others: every endpoint refuses this client permanently.
  *
  * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when
@@ -135,7 +137,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * - `RAFT_INVALID_OPTION`: the change is invalid.
    * - `RAFT_CHANGE_PENDING`: another change is in progress.
    * - `RAFT_CHANGE_UNSAFE`: no voter would be left, or new members do not respond or have old data.
-   * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`: another member answers at the address of a new one.
+   * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`, `RAFT_WRONG_STATE_MACHINE`: another member answers at the address of a new one.
    * - `RAFT_REPLACED`: the change was cancelled.
    */
   changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {

@@ -15,10 +15,11 @@ import { DeadlineTimer } from "./deadline-timer.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { Endpoints } from "./endpoints.ts";
+import { wrongStateMachine } from "./known-cluster.ts";
 import { statusFrom } from "./status.ts";
 import type { CallOptions, DispatcherSettings } from "./options.ts";
 import { LinkedQueue } from "./linked-queue.ts";
-import { isForAnyNode, isUnsettled, isUrgent, Operation } from "./operation.ts";
+import { isForAnyNode, isForStateMachine, isUnsettled, isUrgent, Operation } from "./operation.ts";
 import type { OperationRequest } from "./operation.ts";
 import { memberAnswerFrom } from "./member-requests.ts";
 import type { ClientResponse, ClusterInfo, DoneResponse } from "./protocol.ts";
@@ -51,6 +52,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   /** Number of unsettled calls. */
   #pending = 0;
   #connection: ClientConnection<RequestOwner> | undefined;
+  /** The reason why the node of the connection must not receive commands and queries. */
+  #mismatch: RaftError | undefined;
   #dialing: Promise<void> | undefined;
   /** While this timer is running, the client neither sends requests nor connects. */
   #pause: Timer | undefined;
@@ -118,6 +121,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   onCluster(cluster: ClusterInfo): RaftError | undefined {
+    const { stateMachine } = this.#settings;
+    this.#mismatch = wrongStateMachine(this.#endpoints.current, cluster, stateMachine);
+    // A client without the option can still ask for the status, and change the members.
+    if (this.#mismatch !== undefined && stateMachine !== undefined) return this.#mismatch;
     return this.#endpoints.onCluster(cluster);
   }
 
@@ -301,6 +308,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     while (next !== undefined && outgoing.length < room && bytes < MAX_BYTES_IN_FLIGHT) {
       const operation = next;
       next = operation.behind;
+      if (this.#mismatch !== undefined && isForStateMachine(operation.request)) {
+        this.#fail(operation, this.#mismatch.code, this.#mismatch.message);
+        continue;
+      }
       const body = this.#bodyFor(operation);
       if (body === undefined) {
         const sessionKey = this.#sessions.open();

@@ -1,8 +1,24 @@
 /** The cluster that a client uses, according to its nodes. All connections of the client share this knowledge. */
 
 import { RaftError } from "../errors.ts";
+import { UNNAMED } from "../interfaces/state-machine.ts";
 import { MAX_ADDRESSES } from "./protocol.ts";
 import type { ClusterInfo } from "./protocol.ts";
+
+/** Returns an error if the node at `address` runs another state machine than the one in the options of the client. */
+export function wrongStateMachine(
+  address: string,
+  { stateMachine }: ClusterInfo,
+  expected: string | undefined,
+): RaftError | undefined {
+  if (stateMachine === undefined || stateMachine === (expected ?? UNNAMED)) return undefined;
+  const problem =
+    expected === undefined
+      ? `: if the commands and queries are meant for it, connect with { endpoints, stateMachine: "${stateMachine}" }`
+      : `, but this client is for "${expected}": check the endpoints`;
+  const text = `the member at ${address} runs the state machine "${stateMachine}"${problem}`;
+  return new RaftError("RAFT_WRONG_STATE_MACHINE", text);
+}
 
 export class KnownCluster {
   /** Id of the cluster of the last node that has one, or `""`. */

@@ -14,6 +14,7 @@ export interface MemberHost {
   ): Promise<MembersChanged>;
   cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
   transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
+  ready(options: { signal: AbortSignal }): Promise<void>;
   status(): RemoteStatus;
 }
 
@@ -94,15 +95,22 @@ export class MemberCalls {
       }
       case "cancel":
         return done(await this.#host.cancelMemberChange({ signal }));
+      case "ready":
+        await this.#host.ready({ signal });
+        return this.#present();
       case "transfer": {
         const { target, from } = request;
         const { id, role } = this.#host.status();
         const hasChanged = target === undefined && role === "leader" && id !== from;
         if (!hasChanged) await this.#host.transferLeadership(target, { signal });
-        const { lastApplied: index, members } = this.#host.status();
-        return done({ index, members });
+        return this.#present();
       }
     }
+  }
+
+  #present(): Answered {
+    const { lastApplied: index, members } = this.#host.status();
+    return done({ index, members });
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Requests of clients to change the members of the cluster or its leader. Such a request can take long, so the node answers
+ * Requests of clients to change the members of the cluster or its leader, or to wait for a member. Such a request can take long, so the node answers
  * at short intervals that it goes on, and the client then asks again. All of this is rare, so plain MessagePack will do.
  */
 
@@ -14,6 +14,8 @@ export type MemberRequest =
    */
   | { readonly type: "change"; readonly change: unknown; readonly repeated: boolean }
   | { readonly type: "cancel" }
+  /** Waits until the member has caught up. */
+  | { readonly type: "ready" }
   /** Without a `target`, any member but `from` may lead afterwards. So a repeated request changes the leader only once. */
   | { readonly type: "transfer"; readonly target: string | undefined; readonly from: string };
 
@@ -25,6 +27,7 @@ export type MemberAnswer =
 const CHANGE = 0;
 const CANCEL = 1;
 const TRANSFER = 2;
+const READY = 3;
 
 /** Encodes a request. The client gives each call a number of its own, which all repetitions have. */
 export function encodeMemberRequest(call: number, request: MemberRequest): Uint8Array {
@@ -33,6 +36,8 @@ export function encodeMemberRequest(call: number, request: MemberRequest): Uint8
       return encode([call, CHANGE, request.change, request.repeated]);
     case "cancel":
       return encode([call, CANCEL]);
+    case "ready":
+      return encode([call, READY]);
     case "transfer":
       return encode([call, TRANSFER, request.target ?? null, request.from]);
   }
@@ -49,6 +54,7 @@ export function memberRequestFrom(value: unknown): {
   if (type === CHANGE && fields.length === 4 && typeof fourth === "boolean")
     return { call, request: { type: "change", change: third, repeated: fourth } };
   if (type === CANCEL && fields.length === 2) return { call, request: { type: "cancel" } };
+  if (type === READY && fields.length === 2) return { call, request: { type: "ready" } };
   const target = third ?? undefined;
   const isTransfer =
     type === TRANSFER &&

@@ -200,6 +200,11 @@ export function isForAnyNode({ type }: OperationRequest): boolean {
   return type === "status" || type === "local-read";
 }
 
+/** Returns whether the request is a command or a query. */
+export function isForStateMachine({ type }: OperationRequest): boolean {
+  return type !== "status" && type !== "leader" && type !== "members";
+}
+
 export function isUrgent(request: OperationRequest): boolean {
   return request.type === "write" && request.isUrgent;
 }

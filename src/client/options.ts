@@ -8,10 +8,12 @@ import {
   anyFunction,
   checkOptions,
   hasMethods,
+  identifier,
   integer,
   listOf,
   milliseconds,
   must,
+  oneOf,
   withDefaults,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
@@ -26,6 +28,12 @@ export interface ClientOptions {
    * finds the cluster while some of these members are down.
    */
   readonly endpoints: readonly string[];
+  /**
+   * The name of the state machine that the commands and queries are meant for. The client refuses members that run another one,
+   * with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
+   * and all other calls work with any cluster.
+   */
+  readonly stateMachine?: string | undefined;
   /**
    * Connects to the members. The client closes it when it is closed itself, so do not share it between clients. Default: a new
    * `TcpClientLink`.
@@ -87,8 +95,11 @@ export type ConnectOptions = string | readonly string[] | ClientOptions;
 
 /** All options with their defaults. */
 export type ClientSettings = {
-  readonly [Name in keyof ClientOptions]-?: Exclude<ClientOptions[Name], undefined>;
-};
+  readonly [Name in Exclude<keyof ClientOptions, "stateMachine">]-?: Exclude<
+    ClientOptions[Name],
+    undefined
+  >;
+} & Pick<ClientOptions, "stateMachine">;
 
 /** The settings of one connection to the cluster. */
 export interface DispatcherSettings extends ClientSettings {
@@ -116,6 +127,7 @@ const rules: Rules<keyof ClientOptions> = {
   retryMaxMs: milliseconds,
   maxPending: integer(1),
   maxInFlight: integer(1),
+  stateMachine: identifier,
 };
 
 const defaults = {
@@ -131,14 +143,24 @@ const defaults = {
 
 /**
  * Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. `moreRules` are those of options
- * that the caller reads itself.
+ * that the caller reads itself. `fixedName` is the name of the state machine if the client is made for a certain one.
  */
-export function clientSettingsOf(given: ConnectOptions, moreRules: Rules): ClientSettings {
+export function clientSettingsOf(
+  given: ConnectOptions,
+  moreRules: Rules,
+  fixedName?: string,
+): ClientSettings {
   const options = withEndpoints(typeof given === "string" ? given.split(/\s*,\s*/) : given);
-  checkOptions(options, { ...rules, ...moreRules }, ["endpoints"]);
-  const { endpoints, link } = options;
+  const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
+  checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);
+  const { endpoints, link, stateMachine = fixedName } = options;
   const settings = withDefaults(options, defaults);
-  return { ...settings, endpoints, link: link ?? new TcpClientLink({ clock: settings.clock }) };
+  return {
+    ...settings,
+    endpoints,
+    stateMachine,
+    link: link ?? new TcpClientLink({ clock: settings.clock }),
+  };
 }
 
 function withEndpoints(given: readonly string[] | ClientOptions): ClientOptions {

@@ -3,8 +3,8 @@
  * requests (`requests.ts`). Those of the node are MessagePack arrays of the protocol version and a list of responses. A
  * response repeats the id of its request. Responses can arrive in any order.
  *
- * First of all, and whenever the members change, the node says to which cluster it belongs. The client sends nothing
- * before that, so that no request reaches another cluster.
+ * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
+ * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
  *
  * The two sides can have different builds. Later ones can add fields to what a node says about itself and about the cluster: a
  * client ignores those that it does not know.
@@ -57,6 +57,8 @@ export interface ClusterInfo {
   readonly clusterUid: string;
   /** The addresses of the members, at most `MAX_ADDRESSES`. */
   readonly addresses: readonly string[];
+  /** Name of the state machine. `undefined` if the node is too old to say it. */
+  readonly stateMachine?: string | undefined;
 }
 
 const DONE = 0;
@@ -127,7 +129,12 @@ function itemsOf(frame: Uint8Array): readonly unknown[] {
 
 function responseToArray(response: ClientResponse | ClusterInfo): readonly unknown[] {
   if (response.type === "cluster")
-    return [CLUSTER, response.clusterUid, response.addresses.slice(0, MAX_ADDRESSES)];
+    return [
+      CLUSTER,
+      response.clusterUid,
+      response.addresses.slice(0, MAX_ADDRESSES),
+      response.stateMachine,
+    ];
   if (response.type === "done") return [DONE, response.id, response.index, response.value];
   const { code, message, outcome, leader } = response.error;
   return [
@@ -153,14 +160,15 @@ function responseFrom(value: unknown): ClientResponse | ClusterInfo {
   throw badFrame("contains an invalid response");
 }
 
-function clusterFrom([, clusterUid, list]: readonly unknown[]): ClusterInfo {
+function clusterFrom([, clusterUid, list, name]: readonly unknown[]): ClusterInfo {
   const addresses = arrayFrom(list);
   const isValid =
     typeof clusterUid === "string" &&
     addresses.length <= MAX_ADDRESSES &&
     addresses.every((address) => typeof address === "string");
   if (!isValid) throw badFrame("contains an invalid description of the cluster");
-  return { type: "cluster", clusterUid, addresses };
+  const stateMachine = typeof name === "string" ? name : undefined;
+  return { type: "cluster", clusterUid, addresses, stateMachine };
 }
 
 function errorFrom([, , code, message, outcome, leader]: readonly unknown[]): RaftError {

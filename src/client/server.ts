@@ -192,9 +192,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   /** Tells the client to which cluster this node belongs, and where the other members are. */
   sendCluster(): void {
-    const { clusterUid, members } = this.#host.status();
+    const { clusterUid, members, stateMachine } = this.#host.status();
     const addresses = members.map(({ address }) => address);
-    this.#respond({ type: "cluster", clusterUid, addresses });
+    this.#respond({ type: "cluster", clusterUid, addresses, stateMachine });
   }
 
   /** Throws if the frame is invalid, which closes the connection. */

@@ -121,6 +121,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   Query,
   Answer
 > {
+  readonly name: string | undefined;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
@@ -155,6 +156,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#tables = options.tables ?? memoryTables();
     this.#saved = savedSessionsIn(this.#tables, this.#codec);
     this.#table = new SessionTable(this.#codec, this.#saved);
+    this.name = machine.name;
     this.formatVersion = machine.formatVersion;
     this.durable = machine.durable && this.#withSessions(machine.durable);
   }

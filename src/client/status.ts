@@ -14,6 +14,8 @@ export interface RemoteStatus {
   readonly address: string;
   /** Random id of the cluster, or `""` if the node has none yet. */
   readonly clusterUid: string;
+  /** Name of the state machine: `"quorate/kv"` for the key-value store. `undefined` if the node is older than this client. */
+  readonly stateMachine?: string | undefined;
   readonly role: Role;
   readonly currentTerm: Term;
   /** The leader, as far as the node knows. The node itself if it leads. */
@@ -58,6 +60,7 @@ export function statusToArray(status: RemoteStatus): readonly unknown[] {
     status.clusterUid,
     traffic === undefined ? null : trafficToArray(traffic),
     disk === undefined ? null : [disk.usedBytes, disk.freeBytes],
+    status.stateMachine ?? null,
   ];
 }
 
@@ -93,6 +96,7 @@ export function statusFrom(value: unknown): RemoteStatus {
     snapshotIndex: naturalFrom(fields[10]),
     traffic: trafficFrom(fields[13] ?? undefined),
     disk: diskFrom(fields[14] ?? undefined),
+    stateMachine: typeof fields[15] === "string" ? fields[15] : undefined,
   };
 }
 

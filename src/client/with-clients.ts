@@ -7,6 +7,7 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { checkOptions, hasMethods, integer, throwIfInvalid } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { spreadGroup } from "../util/spread-options.ts";
 import { encodeResult } from "./encoded-result.ts";
 import { serveClient } from "./server.ts";
 import type { ClientHost } from "./server.ts";
@@ -44,6 +45,8 @@ export interface MachineWithClients<Result = unknown, Query = unknown, Answer = 
  * const node = await RaftNode.start({ ...options, ...withClients(new Counter()) });
  * ```
  *
+ * A member has one state machine: `RaftNode.start` refuses options into which a second one was spread.
+ *
  * **Results and answers must be plain data** of at most 8 MiB: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
  * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
  * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine should check them, because a
@@ -66,7 +69,7 @@ export function withClients<Result, Query, Answer>(
 ): MachineWithClients<Result, Query, Answer> {
   throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
   checkOptions(options, withClientsRules);
-  return serving(stateMachine, options, {
+  const served = serving(stateMachine, options, {
     // Only encoded results are kept, so only these are converted.
     results: {
       keep: (result) => encodeResult(result) as Result,
@@ -77,6 +80,7 @@ export function withClients<Result, Query, Answer>(
     parseQuery: (value) => value as Query,
     answerToPlain: encodeResult,
   });
+  return spreadGroup("withClients", served);
 }
 
 /** Converts what a state machine and its clients exchange to plain data, and back. */

@@ -4,6 +4,8 @@ import { rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
 
 export interface JsonStateOptions<State extends object, Command, Result, Query, Answer> {
+  /** The name of the state machine, see `StateMachine.name`. */
+  readonly name?: string | undefined;
   /**
    * The state before the first command, an object or an array. It must be plain JSON: objects, arrays, strings, finite numbers,
    * booleans and `null`. Other values, such as a `Map`, a `Date` or `undefined`, would be different after a restart.
@@ -24,6 +26,7 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
  *
  * ```ts
  * const stateMachine = jsonState({
+ *   name: "counter",
  *   initial: { total: 0 },
  *   apply: (state, { add }: { add: number }) => (state.total += add),
  * });
@@ -38,6 +41,7 @@ export function jsonState<State extends object, Command, Result, Query = void, A
 ): StateMachine<Result | undefined, Query, Answer> {
   let state = structuredClone(options.initial);
   return {
+    name: options.name,
     apply: (entries) =>
       entries.map((entry) => {
         const command = commandFrom(entry.payload);

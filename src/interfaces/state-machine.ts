@@ -27,6 +27,12 @@ export interface AppliedCommand {
  * `apply` and `restore`.
  */
 export interface StateMachine<Result = unknown, Query = unknown, Answer = unknown> {
+  /**
+   * Says what the commands and the state mean, for example `"counter"`: 1 to 64 characters. Default `"unnamed"`. Members, clients,
+   * data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`, before anything is written.
+   * So the name must stay the same in all versions of your program.
+   */
+  readonly name?: string | undefined;
   /** Applies the commands in order. Returns one result for each command, in the same order. */
   apply(commands: readonly AppliedCommand[]): readonly Result[] | Promise<readonly Result[]>;
   /**
@@ -98,6 +104,8 @@ export interface DurableState {
 
 /** The state of a state machine at one log index. */
 export interface CapturedState {
+  /** The name of the state machine. Only a state machine of this name can restore the chunks. */
+  readonly stateMachine: string;
   readonly index: number;
   /** A term that is at least as high as that of the entry at `index`. */
   readonly term: number;
@@ -106,6 +114,9 @@ export interface CapturedState {
   /** The chunks that `StateMachine.restore` accepts. They can be read only once. */
   readonly chunks: AsyncIterable<Uint8Array>;
 }
+
+/** The name of a state machine that has none. */
+export const UNNAMED = "unnamed";
 
 /** The methods of a `StateMachine`. */
 export const stateMachineMethods: readonly (keyof StateMachine)[] = [

@@ -8,6 +8,8 @@ export interface StorageIdentity {
   readonly clusterId: string;
   /** The name of the member, without its store id. */
   readonly name: string;
+  /** The name of the state machine whose commands and snapshots the storage contains. */
+  readonly stateMachine: string;
   /** 128 random bits as 32 hexadecimal digits. The first `open` stores them as the store id; later ones ignore them. */
   readonly newStoreId: string;
 }
@@ -61,9 +63,9 @@ export interface Storage {
 
   /**
    * Opens or creates the storage, verifies it, and discards staged snapshots. Rejects with `RAFT_WRONG_CLUSTER`,
-   * `RAFT_WRONG_NODE`, `RAFT_FORMAT_VERSION`, `RAFT_LOCKED`, `RAFT_CORRUPT` if a checksum differs or an acknowledged write is
-   * missing, `RAFT_INVALID_OPTION` if it was opened or closed before, or `RAFT_STOPPED` if it is closed in the meantime. Nothing
-   * stays open after a rejection.
+   * `RAFT_WRONG_NODE`, `RAFT_WRONG_STATE_MACHINE`, `RAFT_FORMAT_VERSION`, `RAFT_LOCKED`, `RAFT_CORRUPT` if a checksum differs
+   * or an acknowledged write is missing, `RAFT_INVALID_OPTION` if it was opened or closed before, or `RAFT_STOPPED` if it is
+   * closed in the meantime. Nothing stays open after a rejection.
    */
   open(identity: StorageIdentity): Promise<OpenedStorage>;
 

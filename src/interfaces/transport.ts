@@ -72,6 +72,8 @@ export interface PeerIdentity {
   readonly address: string;
   /** The highest format version that its state machine supports, at least 1. */
   readonly formatVersion: number;
+  /** The name of its state machine. `undefined` if the member is too old to say it. */
+  readonly stateMachine?: string | undefined;
 }
 
 /** A member to which the transport keeps a connection. */
@@ -149,6 +151,7 @@ export interface PeerRefusal {
   readonly code:
     | "RAFT_WRONG_CLUSTER"
     | "RAFT_WRONG_NODE"
+    | "RAFT_WRONG_STATE_MACHINE"
     | "RAFT_HANDSHAKE_REFUSED"
     /** The peer was removed from the cluster. */
     | "RAFT_REMOVED"

@@ -18,7 +18,8 @@ export function introductionOf(
     address,
     raft,
     formatVersion,
-  }: Pick<Settings, "name" | "address" | "raft" | "formatVersion">,
+    stateMachineName,
+  }: Pick<Settings, "name" | "address" | "raft" | "formatVersion" | "stateMachineName">,
 ): PeerIdentity {
   return {
     name,
@@ -26,19 +27,34 @@ export function introductionOf(
     clusterUid: clusterUidOf(state),
     address,
     formatVersion,
+    stateMachine: stateMachineName,
   };
+}
+
+/** Returns the reason why two members cannot belong to one cluster, if they have different state machines. */
+export function otherStateMachine(
+  self: Pick<PeerIdentity, "name" | "address" | "stateMachine">,
+  { name, address, stateMachine = self.stateMachine }: PeerIdentity,
+): PeerRefusal | undefined {
+  if (stateMachine === self.stateMachine) return undefined;
+  const reason =
+    `${self.name} at ${self.address} runs the state machine "${self.stateMachine}", but ${name} at ${address} runs ` +
+    `"${stateMachine}": correct the address or the program of one of them`;
+  return { code: "RAFT_WRONG_STATE_MACHINE", reason };
 }
 
 /**
  * Returns the reason why the member `self` refuses a peer, or `undefined` if it accepts the peer. It accepts all peers of its
  * cluster, even unknown ones, because its own configuration may be old. It also accepts members without a cluster, which
- * ask whether there is one. A member without a cluster accepts all peers, because any of them may admit it.
+ * ask whether there is one. A member without a cluster accepts all peers with its state machine, because any of them may admit it.
  */
 export function refusalOf(
   { configurations, commitIndex }: Pick<RaftState, "configurations" | "commitIndex">,
-  self: Pick<PeerIdentity, "name" | "nodeId" | "address">,
+  self: Pick<PeerIdentity, "name" | "nodeId" | "address" | "stateMachine">,
   peer: PeerIdentity,
 ): PeerRefusal | undefined {
+  const mismatch = otherStateMachine(self, peer);
+  if (mismatch !== undefined) return mismatch;
   const isKnown = configurations.some(({ configuration }) =>
     has(membersOf(configuration), peer.nodeId),
   );

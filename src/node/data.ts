@@ -18,9 +18,16 @@ export async function openData({
   clusterId,
   name,
   newStoreId,
-}: Data & Pick<Settings, "clusterId" | "name" | "newStoreId">): Promise<OpenedMember> {
+  stateMachineName,
+}: Data &
+  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
   // If this rejects, do not close the storage: another node may be using it.
-  const opened = await storage.open({ clusterId, name, newStoreId });
+  const opened = await storage.open({
+    clusterId,
+    name,
+    stateMachine: stateMachineName,
+    newStoreId,
+  });
   if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
   try {
     const stateIndex = await stateMachine.durable.open(opened.storeId);

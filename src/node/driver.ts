@@ -177,7 +177,9 @@ export class Driver<Result, Query, Answer> {
     const submit = (read: Read<unknown, unknown>): void =>
       this.submitRead(read as Read<Query, Answer>, "linearizable");
     const { index, value: chunks } = await this.#captures.backup(submit);
-    return { index, term: this.raft.state.currentTerm, time: this.#snapshots.appliedTime, chunks };
+    const { currentTerm: term } = this.raft.state;
+    const stateMachine = this.#settings.stateMachineName;
+    return { stateMachine, index, term, time: this.#snapshots.appliedTime, chunks };
   }
 
   /** Handles a peer's message. It is dropped if too many wait already; Raft tolerates lost messages. */

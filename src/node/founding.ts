@@ -14,7 +14,7 @@ import { deadlineSignal } from "../interfaces/clock.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { randomId } from "../util/random.ts";
-import { clusterUidOf } from "./admission.ts";
+import { clusterUidOf, otherStateMachine } from "./admission.ts";
 import type { NodeContext } from "./context.ts";
 
 /** Number of election timeouts without a message after which a member counts as not running. */
@@ -194,13 +194,18 @@ export class Founder {
   }
 
   async #clusterToJoin(): Promise<string> {
-    const { address, clock, join, name, onPeer, raft, transport } = this.#context;
+    const { address, clock, join, name, onPeer, raft, stateMachineName, transport } = this.#context;
     const problems: string[] = [];
     let found: PeerIdentity | undefined;
     for (const target of join) {
       const deadline = deadlineSignal(clock, 2 * raft.electionTimeoutMs, this.#ended.signal);
       try {
         const peer = await transport.identify(target, deadline.signal);
+        const mismatch = otherStateMachine({ name, address, stateMachine: stateMachineName }, peer);
+        if (mismatch !== undefined) {
+          problems.push(mismatch.reason);
+          continue;
+        }
         // A member without a cluster may be added together with this one, and may have moved since.
         onPeer(peer);
         if (peer.clusterUid === "") problems.push(`${peer.name} at ${target} has no cluster yet`);

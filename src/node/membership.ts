@@ -41,7 +41,7 @@ import {
   trueOrFalse,
   validateOptions,
 } from "../util/check-options.ts";
-import { clusterUidOf } from "./admission.ts";
+import { clusterUidOf, introductionOf, otherStateMachine } from "./admission.ts";
 import type { Driver } from "./driver.ts";
 import { describeChange, describeObstacle } from "./members.ts";
 import { memberName } from "./options.ts";
@@ -165,11 +165,10 @@ export class Membership {
     }
   }
 
-  #checkIdentity(
-    { name, nodeId, clusterUid, formatVersion }: PeerIdentity,
-    expected: string,
-    address: string,
-  ): void {
+  #checkIdentity(peer: PeerIdentity, expected: string, address: string): void {
+    const { name, nodeId, clusterUid, formatVersion } = peer;
+    const mismatch = otherStateMachine(introductionOf(this.#state, this.#settings), peer);
+    if (mismatch !== undefined) throw rejection(mismatch.code, mismatch.reason);
     if (name !== expected) {
       const text = `the member at ${address} is ${name}, not ${expected}: correct the name or the address`;
       throw rejection("RAFT_WRONG_NODE", text);

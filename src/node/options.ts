@@ -3,6 +3,7 @@
 import { defaultRaftOptions, validateRaftOptions } from "../core/options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { randomId, systemRandom } from "../util/random.ts";
+import { spreadGroupsIn } from "../util/spread-options.ts";
 import {
   anyFunction,
   anything,
@@ -29,7 +30,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger } from "../interfaces/logger.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask } from "../interfaces/leader-task.ts";
-import { stateMachineMethods } from "../interfaces/state-machine.ts";
+import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 
 /**
@@ -128,6 +129,7 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly clusterId: string;
   readonly newStoreId: string;
   readonly stateMachine: StateMachine<Result, Query, Answer>;
+  readonly stateMachineName: string;
   /** The highest format version that the state machine supports. */
   readonly formatVersion: number;
   readonly whileLeading: LeaderTask;
@@ -197,6 +199,7 @@ const rules: Rules = {
   clusterId: identifier,
   stateMachine: (name, value) => [
     ...hasMethods(...stateMachineMethods)(name, value),
+    ...(isObject(value) && value.name !== undefined ? identifier(`${name}.name`, value.name) : []),
     ...(isObject(value) && value.formatVersion !== undefined
       ? count(`${name}.formatVersion`, value.formatVersion)
       : []),
@@ -261,7 +264,12 @@ export function settingsOf<Result, Query, Answer>(
   const raftProblems = validateRaftOptions(raft).map((problem) =>
     Object.hasOwn(tuningRules, problem.split(" ", 1).join()) ? `tuning.${problem}` : problem,
   );
-  throwIfInvalid([...problems, ...raftProblems, ...validateMembers(options)]);
+  throwIfInvalid([
+    ...problems,
+    ...raftProblems,
+    ...validateMembers(options),
+    ...validateSpread(options),
+  ]);
   const addresses = new Map(members.map((member) => [member.id, member.address]));
   if (members.length > 0 && members.length % 2 === 0) {
     logger.warn(
@@ -277,6 +285,7 @@ export function settingsOf<Result, Query, Answer>(
     clusterId,
     newStoreId: randomId(random),
     stateMachine: options.stateMachine,
+    stateMachineName: options.stateMachine.name ?? UNNAMED,
     formatVersion: options.stateMachine.formatVersion ?? 1,
     whileLeading: options.whileLeading ?? (() => undefined),
     storage: options.storage,
@@ -287,6 +296,33 @@ export function settingsOf<Result, Query, Answer>(
     clock,
     random,
   };
+}
+
+/** Finds what was lost when the results of `withClients` or `kvStore` were spread into the options. */
+function validateSpread(
+  given: Pick<MemberOptions, "stateMachine" | "whileLeading">,
+): readonly string[] {
+  const groups = spreadGroupsIn(given);
+  const [first] = groups;
+  if (first === undefined) return [];
+  const { source, options } = first;
+  const advice = "a member has one state machine, so start a cluster for each of them";
+  if (groups.length > 1)
+    return [
+      `the options contain ${groups.map((each) => `...${each.source}()`).join(" and ")}: ${advice}`,
+    ];
+  // A wrapper of the state machine has its name.
+  if (nameIn(given.stateMachine) !== nameIn(options.stateMachine))
+    return [`stateMachine replaces the state machine of ...${source}(): ${advice}`];
+  if (options.whileLeading !== undefined && given.whileLeading !== options.whileLeading)
+    return [
+      `whileLeading replaces the function of ...${source}(), without which nothing would expire`,
+    ];
+  return [];
+}
+
+function nameIn(stateMachine: unknown): unknown {
+  return isObject(stateMachine) ? stateMachine.name : undefined;
 }
 
 /** Finds contradictions between the options that name members. */

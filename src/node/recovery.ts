@@ -14,6 +14,7 @@ import { activeConfiguration, configurationsSince, membersOf } from "../core/mem
 import { hasQuorum } from "../core/quorum.ts";
 import type { EntryId, LogIndex, Member, SnapshotMeta, StoredState } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
+import { UNNAMED } from "../interfaces/state-machine.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import { randomHex, randomId } from "../util/random.ts";
@@ -90,7 +91,8 @@ export async function stateAtEnd(
     from = index + 1;
   }
   const { currentTerm: term } = hardState;
-  return { index: lastIndex, term, time: lastTime, chunks: bytesOf(machine) };
+  const stateMachine = machine.name ?? UNNAMED;
+  return { stateMachine, index: lastIndex, term, time: lastTime, chunks: bytesOf(machine) };
 }
 
 /**
@@ -104,7 +106,13 @@ export async function foundFrom(
   { wallTime, random }: { readonly wallTime: number; readonly random: () => number },
 ): Promise<void> {
   try {
-    const { storeId } = await storage.open({ clusterId, name, newStoreId: randomId(random) });
+    const { stateMachine } = captured;
+    const { storeId } = await storage.open({
+      clusterId,
+      name,
+      stateMachine,
+      newStoreId: randomId(random),
+    });
     const index = firstIndexAfter(Math.max(captured.index, captured.term), wallTime, random);
     const term = index;
     const snapshot = firstSnapshot({ id: idOf(name, storeId), address }, { index, term }, random);

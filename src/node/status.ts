@@ -17,6 +17,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly clusterId: string;
   /** Random id of the cluster, or `""` if this member has none yet. Another cluster of the same name has another one. */
   readonly clusterUid: string;
+  /** Name of the state machine. */
+  readonly stateMachine: string;
   /** Address of this member. */
   readonly address: string;
   /** The members of the cluster; empty if this member has no cluster yet. */
@@ -38,8 +40,9 @@ export function statusOf(
     address,
     clusterId,
     name,
+    stateMachineName,
     storage,
-  }: Pick<Settings, "address" | "clusterId" | "name" | "storage">,
+  }: Pick<Settings, "address" | "clusterId" | "name" | "stateMachineName" | "storage">,
 ): NodeStatus {
   const { configuration, votedFor, leader, peers, waitsFor, ...status } = driver.raft.status();
   return {
@@ -50,6 +53,7 @@ export function statusOf(
     peers: peers.map((peer) => ({ ...peer, id: nameOf(peer.id) })),
     clusterId,
     clusterUid: configuration.clusterUid,
+    stateMachine: stateMachineName,
     address,
     members: driver.members.list(configuration, peers),
     waitingFor:

@@ -75,11 +75,16 @@ const LOG_TESTS: Tests<Run> = {
     assert.equal(storeId, "store-a");
   },
 
-  async "data of another cluster or another member is refused"(run) {
+  async "data of another cluster, member or state machine is refused"(run) {
     await run.open();
     await assertRejects(run.again({ ...IDENTITY, clusterId: "other" }), "RAFT_WRONG_CLUSTER");
     run.renew();
     await assertRejects(run.open({ ...IDENTITY, name: "b" }), "RAFT_WRONG_NODE");
+    run.renew();
+    await assertRejects(
+      run.open({ ...IDENTITY, stateMachine: "other" }),
+      "RAFT_WRONG_STATE_MACHINE",
+    );
     run.renew();
     await run.open();
   },

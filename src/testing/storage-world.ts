@@ -16,6 +16,7 @@ export interface StorageFixture {
 export const IDENTITY: StorageIdentity = {
   clusterId: "cluster",
   name: "a",
+  stateMachine: "counter",
   newStoreId: "store-a",
 };
 

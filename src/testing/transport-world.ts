@@ -72,7 +72,14 @@ export class Node {
   /** The identity that the member sends to others. */
   get identity(): PeerIdentity {
     const { id: nodeId, name, address } = this;
-    return { name, nodeId, clusterUid: `uid of ${name}`, address, formatVersion: 7 };
+    return {
+      name,
+      nodeId,
+      clusterUid: `uid of ${name}`,
+      address,
+      formatVersion: 7,
+      stateMachine: "counter",
+    };
   }
 
   start(clusterId = "cluster"): Promise<void> {

@@ -8,7 +8,8 @@
  * client   ["client", magic, version, cluster or ""]                     -->
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
  *
- * identity: name, node id, cluster uid, address, format version, interval between keep-alive frames in milliseconds
+ * identity: name, node id, cluster uid, address, format version, interval between keep-alive frames in milliseconds,
+ *           name of the state machine
  * ```
  *
  * Later versions can add fields to an identity. Members ignore fields that they do not know.
@@ -188,12 +189,14 @@ function fieldsOf({
   clusterUid,
   address,
   formatVersion,
+  stateMachine = "",
 }: PeerIdentity): readonly string[] {
-  return [name, nodeId, clusterUid, address, String(formatVersion), String(KEEP_ALIVE_MS)];
+  const numbers = [formatVersion, KEEP_ALIVE_MS].map(String);
+  return [name, nodeId, clusterUid, address, ...numbers, stateMachine];
 }
 
 function introducedBy(fields: readonly string[]): Introduced {
-  const [name = "", nodeId = "", clusterUid, address, version, interval] = fields;
+  const [name = "", nodeId = "", clusterUid, address, version, interval, machine] = fields;
   const formatVersion = Number(version);
   const keepAliveMs = Number(interval ?? OLD_KEEP_ALIVE_MS);
   // The certificate proves only the name. Without this check, a member could act as a store of another member.
@@ -203,7 +206,8 @@ function introducedBy(fields: readonly string[]): Introduced {
   if (!isOwnStore || !isComplete || !areNumbers) {
     throw new RaftError("RAFT_BAD_FRAME", "the identity of a member in a handshake is invalid");
   }
-  const peer = { name, nodeId, clusterUid, address, formatVersion };
+  const stateMachine = machine === "" ? undefined : machine;
+  const peer = { name, nodeId, clusterUid, address, formatVersion, stateMachine };
   return { type: "peer", peer, keepAliveMs };
 }
 
@@ -232,6 +236,7 @@ const REFUSAL_CODES = [
   "RAFT_REMOVED",
   "RAFT_WRONG_CLUSTER",
   "RAFT_WRONG_NODE",
+  "RAFT_WRONG_STATE_MACHINE",
   "RAFT_OVERLOADED",
 ] as const;
 

@@ -14,7 +14,13 @@ import { memoryStorage } from "../../src/storage/memory.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 import { freePorts, Program, temporaryFolder } from "./support.ts";
 
-const FACTS = { createdAt: 1_700_000_000_000, index: 2 ** 40, term: 7, time: 1234 };
+const FACTS = {
+  stateMachine: "counter",
+  createdAt: 1_700_000_000_000,
+  index: 2 ** 40,
+  term: 7,
+  time: 1234,
+};
 const CHUNKS = ["first", "second", "third"];
 
 let folder: string;

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { Calls } from "../../src/client/calls.ts";
+import type { Calls } from "../../src/client/calls.ts";
 import { KvClient } from "../../src/kv/client.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
 import { saga } from "../../src/kv/jobs/saga.ts";
@@ -20,6 +20,7 @@ import {
   quorate,
   untilLed,
 } from "./support.ts";
+import { storeCalls } from "../../src/kv/name.ts";
 
 /** The members, by their ids. */
 let addresses: ReadonlyMap<string, string>;
@@ -147,7 +148,7 @@ function locks(...args: readonly string[]): ReturnType<typeof quorate> {
 describe("quorate locks", () => {
   let calls: Calls;
   beforeAll(() => {
-    calls = new Calls(endpoints.split(","));
+    calls = storeCalls(endpoints.split(","));
   });
   afterAll(() => calls.close());
 

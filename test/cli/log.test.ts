@@ -69,11 +69,12 @@ test("quorate log prints the state and the decoded entries of a stopped member, 
   const before = filesIn(folder);
   const { code, stdout, stderr } = await quorate("log", folder);
   expect(stdout.split("\n").map((line) => line.trimEnd())).toEqual([
-    'member    a of the cluster "cluster"',
-    "term      2, voted for b",
-    "members   a=a/1:1, b=b/1:1",
-    "snapshot  up to entry 3",
-    "entries   1 to 6, known to be committed up to 5",
+    'member         a of the cluster "cluster"',
+    "state machine  quorate/kv",
+    "term           2, voted for b",
+    "members        a=a/1:1, b=b/1:1",
+    "snapshot       up to entry 3",
+    "entries        1 to 6, known to be committed up to 5",
     "",
     expect.stringContaining("INDEX  TERM  ENTRY"),
     '1      1     configuration members=["a=a/1:1","b=b/1:1"]',

@@ -85,7 +85,7 @@ test("a removed member ends with exit code 4, so that a supervisor does not rest
   const members = [startMember(...first), startMember(...second)];
   await Promise.all(members.map((member) => member.shows(/(?:leader in term|follows n)/)));
   await Promise.all(members.map((member) => member.stop()));
-  await removeFromLog(fileStorage(join(folder, "n1")), "n1", "n2");
+  await removeFromLog(fileStorage(join(folder, "n1")), "n1", "n2", "quorate/kv");
 
   startMember(...first);
   const removed = await new Program(...second).ended;

@@ -105,6 +105,7 @@ async function answering(status: Partial<RemoteStatus>): Promise<readonly string
     capture: never,
     diagnostics: never,
     transferLeadership: never,
+    ready: never,
     on: () => undefined,
   };
   const logger = { info: () => undefined, warn: () => undefined, error: () => undefined };

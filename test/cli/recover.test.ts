@@ -20,8 +20,8 @@ const LAST = 6;
 const SMALL = { segmentBytes: 65_536 };
 const STORE_ID = "0123456789abcdef0123456789abcdef";
 
-function identityOf(name: string) {
-  return { clusterId: "quorate", name, newStoreId: STORE_ID };
+function identityOf(name: string, stateMachine = "quorate/kv") {
+  return { clusterId: "quorate", name, stateMachine, newStoreId: STORE_ID };
 }
 
 function put(index: number) {
@@ -30,15 +30,12 @@ function put(index: number) {
 }
 
 /** Writes the data of a member of n1, n2 and n3. */
-async function writeMember(
-  folder: string,
-  payload: (index: number) => ReturnType<typeof command> = put,
-): Promise<void> {
+async function writeMember(folder: string, stateMachine?: string): Promise<void> {
   const storage = fileStorage(folder, SMALL);
-  await storage.open(identityOf("n3"));
+  await storage.open(identityOf("n3", stateMachine));
   const voters = ["n1", "n2", "n3"].map((name) => `${name}/${STORE_ID.slice(0, 8)}`);
   const entries = [configuration(1, 1, voters)];
-  const commands = Array.from({ length: LAST - 1 }, (_, at) => payload(at + 2));
+  const commands = Array.from({ length: LAST - 1 }, (_, at) => put(at + 2));
   await storage.write(write(1, { hardState: hard(1), entries: [...entries, ...commands] }));
   await storage.close();
 }
@@ -182,12 +179,12 @@ test("a recovery is refused if the folder has no data, and creates nothing there
   expect(await readdir(folder)).toEqual([]);
 });
 
-test("a recovery is refused if the log has only commands of another state machine", async () => {
+test("a recovery is refused if the folder belongs to another state machine", async () => {
   const path = join(await temporaryFolder(), "n3");
-  await writeMember(path, (index) => command(index));
+  await writeMember(path, "counter");
   await expect(take(recover(path))).rejects.toMatchObject({
     code: "RAFT_RECOVERY_REFUSED",
-    message: expect.stringContaining("another program") as string,
+    message: expect.stringContaining("not a folder of the key-value store") as string,
   });
-  expect(await stateIn(path)).toMatchObject({ lastIndex: LAST });
+  expect(await stateIn(path)).toBe("RAFT_WRONG_STATE_MACHINE");
 });

@@ -124,13 +124,13 @@ test("an error with an unknown code is decoded as RAFT_INTERNAL with its outcome
 });
 
 test("a client ignores additional fields of a newer member", () => {
-  expect(decodeResponses(frameOf([[2, "uid", ["n1:1"], "new"]]))).toEqual([
-    { type: "cluster", clusterUid: "uid", addresses: ["n1:1"] },
+  expect(decodeResponses(frameOf([[2, "uid", ["n1:1"], "counter", "new"]]))).toEqual([
+    { type: "cluster", clusterUid: "uid", addresses: ["n1:1"], stateMachine: "counter" },
   ]);
   const member = ["n1", "6f2a91c0", "n1:1", false, 0, null];
   const status = ["n1", "n1:1", "leader", null, [member], 1, 5, 5, 1, 5, 0, null, "uid", null];
   const disk = [3e12, 4e12];
-  const newer = [...status, [...disk, "new"], "new"];
+  const newer = [...status, [...disk, "new"], null, "new"];
   newer[4] = [[...member, "new"]];
   expect(statusFrom(newer)).toEqual(statusFrom([...status, disk]));
   expect(statusFrom(newer).disk).toEqual({ usedBytes: 3e12, freeBytes: 4e12 });

@@ -62,6 +62,7 @@ class World {
       status: () => this.status,
       changeMembers: (change, { signal }) => this.change(change, signal),
       cancelMemberChange: ({ signal }) => this.change("cancel", signal),
+      ready: () => Promise.resolve(),
       transferLeadership: async (target, { signal }) => {
         await this.change({ target }, signal);
       },
@@ -468,7 +469,7 @@ describe("members", () => {
 
   test.each([
     [[]],
-    [[1, 3]],
+    [[1, 9]],
     [[1, 0, {}]],
     [[1, 1, 1]],
     [[1, 2, 3, "n1"]],

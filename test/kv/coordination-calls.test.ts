@@ -1,9 +1,9 @@
 /** Tests of the client's calls for leases and locks with a real member. */
 
 import { expect, test } from "vitest";
-import { Calls } from "../../src/client/calls.ts";
 import { KvClient } from "../../src/kv/client.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/name.ts";
 import { failure, setUp } from "./support/client.ts";
 import { SoloMember } from "./support/solo-member.ts";
 
@@ -12,7 +12,7 @@ const HOLDER = { ttlMs: 10_000, host: "host", process: 7 };
 test("a client can grant, renew and end a lease, and a key that belongs to it is deleted then", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const calls = new Calls(member.clientOptions());
+  const calls = storeCalls(member.clientOptions());
   const leases = new CoordinationCalls(calls);
   const client = KvClient.connect(member.clientOptions());
 
@@ -34,7 +34,7 @@ test("a client can grant, renew and end a lease, and a key that belongs to it is
 test("a client can request, list and release locks", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const calls = new Calls(member.clientOptions());
+  const calls = storeCalls(member.clientOptions());
   const locks = new CoordinationCalls(calls);
   const lease = await clock.settle(locks.grant(HOLDER));
   const lock = { name: "l", lease, mode: "write", permits: undefined } as const;
@@ -55,7 +55,7 @@ test("a client can request, list and release locks", async () => {
 test("a client can wait for a lock for longer than ten seconds, and gets it when the holder releases it", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const calls = new Calls(member.clientOptions());
+  const calls = storeCalls(member.clientOptions());
   const locks = new CoordinationCalls(calls);
   const lease = await clock.settle(locks.grant({ ...HOLDER, ttlMs: 60_000 }));
   const lock = { name: "l", lease, mode: "write", permits: undefined, wait: true } as const;
@@ -102,7 +102,7 @@ test("clients that wait for changes and locks take no places of other reads", as
 
 test("a call for a lease rejects with RAFT_FORMAT_VERSION if a member does not support leases", async () => {
   const { clock, cluster } = setUp();
-  const calls = new Calls({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
+  const calls = storeCalls({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
   const error = await failure(clock, new CoordinationCalls(calls).grant(HOLDER));
   expect(error).toMatchObject({ code: "RAFT_FORMAT_VERSION", outcome: "rejected" });
   await calls.close();
@@ -110,7 +110,7 @@ test("a call for a lease rejects with RAFT_FORMAT_VERSION if a member does not s
 
 test("a lease with an invalid TTL is refused before it is requested", async () => {
   const { clock, cluster } = setUp();
-  const calls = new Calls({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
+  const calls = storeCalls({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
   const grant = new CoordinationCalls(calls).grant({ ...HOLDER, ttlMs: 1_999 });
   expect(await failure(clock, grant)).toMatchObject({
     code: "RAFT_INVALID_COMMAND",

@@ -122,9 +122,15 @@ test("a member releases the state if the client requests nothing for a minute", 
       released += 1;
     }
   }
-  const capture = async () => ({ index: 5, term: 2, time: 30, chunks: chunks() });
+  const capture = async () => ({
+    stateMachine: "c",
+    index: 5,
+    term: 2,
+    time: 30,
+    chunks: chunks(),
+  });
   const sender = new BackupSender(capture, clock);
-  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30] });
+  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c"] });
   expect(await sender.part(1)).toEqual({ index: 5, value: new Uint8Array(1) });
   await clock.advance(59_000);
   await sender.part(2);

@@ -141,7 +141,12 @@ describe("a recovery is refused", () => {
 /** Creates a new cluster from the disk of one member of a cluster that has stopped. */
 async function recoveredFrom(old: Cluster, name: string, seed = 9): Promise<MemoryDisk> {
   const storage = memoryStorage(old.server(name).disk);
-  const { state } = await storage.open({ clusterId: "quorate", name, newStoreId: "" });
+  const { state } = await storage.open({
+    clusterId: "quorate",
+    name,
+    stateMachine: "unnamed",
+    newStoreId: "",
+  });
   const captured = await stateAtEnd(storage, state, new Journal());
   const disk = new MemoryDisk();
   const founder = { clusterId: "quorate", name, address: `${name}:1` };
@@ -167,13 +172,18 @@ async function recovered(everyEntries: number) {
 async function founded(last: EntryId, wallTime: number, seed = 1): Promise<EntryId> {
   const disk = new MemoryDisk();
   const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
-  const captured = { ...last, time: 0, chunks: new Journal().snapshot() };
+  const captured = { ...last, stateMachine: "unnamed", time: 0, chunks: new Journal().snapshot() };
   await foundFrom(memoryStorage(disk), founder, captured, {
     wallTime,
     random: seededRandom(seed),
   });
   const storage = memoryStorage(disk);
-  const { state } = await storage.open({ clusterId: "quorate", name: "n1", newStoreId: "" });
+  const { state } = await storage.open({
+    clusterId: "quorate",
+    name: "n1",
+    stateMachine: "unnamed",
+    newStoreId: "",
+  });
   await storage.close();
   return { index: state.lastIndex, term: state.hardState.currentTerm };
 }
@@ -323,7 +333,13 @@ describe("a new cluster", () => {
     );
     const disk = new MemoryDisk();
     const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
-    const captured = { index: 5, term: 1, time: 0, chunks: stateMachine.snapshot() };
+    const captured = {
+      stateMachine: "quorate/kv",
+      index: 5,
+      term: 1,
+      time: 0,
+      chunks: stateMachine.snapshot(),
+    };
     await foundFrom(memoryStorage(disk), founder, captured, {
       wallTime: WALL_TIME,
       random: seededRandom(1),

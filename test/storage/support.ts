@@ -14,6 +14,7 @@ import type { StorageIdentity } from "../../src/interfaces/storage.ts";
 export const identity: StorageIdentity = {
   clusterId: "cluster",
   name: "a",
+  stateMachine: "quorate/kv",
   newStoreId: "store-1",
 };
 

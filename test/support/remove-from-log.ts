@@ -8,8 +8,14 @@ export async function removeFromLog(
   storage: Storage,
   name: string,
   removed: string,
+  stateMachine: string = "unnamed",
 ): Promise<void> {
-  const { state } = await storage.open({ clusterId: "quorate", name, newStoreId: "" });
+  const { state } = await storage.open({
+    clusterId: "quorate",
+    name,
+    stateMachine,
+    newStoreId: "",
+  });
   const last = state.configurations.at(-1)?.configuration;
   if (last === undefined) throw new Error("the log has no configuration");
   const isKept = ({ id }: Member): boolean => !id.startsWith(`${removed}/`);

@@ -76,6 +76,8 @@ export class NaiveStorage implements Storage {
     const { clusterId, name, newStoreId: storeId } = disk.identity;
     if (clusterId !== identity.clusterId) throw new RaftError("RAFT_WRONG_CLUSTER", clusterId);
     if (name !== identity.name) throw new RaftError("RAFT_WRONG_NODE", name);
+    if (disk.identity.stateMachine !== identity.stateMachine)
+      throw new RaftError("RAFT_WRONG_STATE_MACHINE", identity.stateMachine);
     disk.owner = this;
     this.discardStaged();
     const { hardState, snapshot, compacted, entries } = disk;

@@ -190,12 +190,12 @@ describe("refused handshakes", () => {
   test("a peer whose identity has additional fields is accepted, because it may be newer", async () => {
     const node = await TestNode.start("n1");
     const socket = RawSocket.dial(node);
-    socket.sendJson([...HELLO, "a new field"]);
+    socket.sendJson([...HELLO, "", "a new field"]);
     expect(JSON.parse(await socket.frames.until())).toContain("welcome");
     expect(node.admissions.items).toEqual([PEER]);
 
     const address = await listenAsN9((dialled) => {
-      void dialled.frames.until().then(() => dialled.sendJson([...WELCOME, "a new field"]));
+      void dialled.frames.until().then(() => dialled.sendJson([...WELCOME, "", "a new field"]));
     });
     node.join({ name: "n9", address });
     await node.admissions.until(() => node.admissions.items.length === 2);

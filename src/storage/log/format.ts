@@ -2,7 +2,7 @@
  * The bytes of a segment: a header in a page of its own, then records up to the first bytes that are not one.
  *
  * ```
- * header:  a block with [version, number, cluster, member, store id]
+ * header:  a block with [version, number, cluster, member, store id, state machine]
  * record:  | crc32 | crc32 of the rest | length | number (8) | position of the entries | changes | entries | zeros up to 8 bytes |
  * ```
  *
@@ -33,10 +33,13 @@ export interface SegmentHeader {
   /** Name of the member. */
   readonly name: string;
   readonly storeId: string;
+  /** Name of the state machine. `undefined` in the segments of older versions. */
+  readonly stateMachine: string | undefined;
 }
 
-export function encodeHeader({ number, clusterId, name, storeId }: SegmentHeader): Uint8Array {
-  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storeId]));
+export function encodeHeader(header: SegmentHeader): Uint8Array {
+  const { number, clusterId, name, storeId, stateMachine } = header;
+  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storeId, stateMachine]));
   if (bytes.length > HEADER_BYTES)
     throw new RangeError("the names of the cluster and the member are too long");
   return bytes;
@@ -48,7 +51,7 @@ export function encodeHeader({ number, clusterId, name, storeId }: SegmentHeader
 export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
-  const [version, number, clusterId, name, storeId] = arrayFrom(decode(body));
+  const [version, number, clusterId, name, storeId, stateMachine] = arrayFrom(decode(body));
   if (version !== VERSION) {
     throw new RaftError(
       "RAFT_FORMAT_VERSION",
@@ -60,6 +63,7 @@ export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
     clusterId: stringFrom(clusterId),
     name: stringFrom(name),
     storeId: stringFrom(storeId),
+    stateMachine: typeof stateMachine === "string" ? stateMachine : undefined,
   };
 }
 

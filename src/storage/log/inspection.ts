@@ -49,7 +49,15 @@ export class LogInspection {
 
   /** The member and the cluster to which the log belongs. The texts are empty if no header is intact. */
   get header(): SegmentHeader {
-    return this.#reader.header ?? { number: 0, clusterId: "", name: "", storeId: "" };
+    return (
+      this.#reader.header ?? {
+        number: 0,
+        clusterId: "",
+        name: "",
+        storeId: "",
+        stateMachine: undefined,
+      }
+    );
   }
 
   /** Reads the log again. Returns the intact ones of `limit` entries, which begin at the index `from` or with the log. */
@@ -75,14 +83,19 @@ export class LogInspection {
    * there is one.
    */
   async verify(): Promise<RaftError | undefined> {
-    const { clusterId, name, storeId } = this.header;
+    const { clusterId, name, storeId, stateMachine = "" } = this.header;
     const folder = this.#folder;
     const names = await folder.list();
     // The member would create a new log.
     if (this.#reader.header === undefined && !names.includes(GUARD)) return undefined;
     const snapshots = new Snapshots({ folder, storeId, later: async () => {} });
     try {
-      const log = await recoverLog(folder, names, { clusterId, name, newStoreId: "" });
+      const log = await recoverLog(folder, names, {
+        clusterId,
+        name,
+        stateMachine,
+        newStoreId: "",
+      });
       await (await Guard.of(log, folder, names, "")).close();
       const { meta, chunks, number } = log.state.snapshot;
       await snapshots.open(log.state.snapshot, names);

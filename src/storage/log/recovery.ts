@@ -49,7 +49,10 @@ export async function recoverLog(
   return { state, segments, header, number };
 }
 
-function compareIdentity({ clusterId, name }: SegmentHeader, expected: StorageIdentity): void {
+function compareIdentity(
+  { clusterId, name, stateMachine }: SegmentHeader,
+  expected: StorageIdentity,
+): void {
   if (clusterId !== expected.clusterId) {
     throw new RaftError(
       "RAFT_WRONG_CLUSTER",
@@ -60,6 +63,12 @@ function compareIdentity({ clusterId, name }: SegmentHeader, expected: StorageId
     throw new RaftError(
       "RAFT_WRONG_NODE",
       `this data belongs to member "${name}", not to "${expected.name}"`,
+    );
+  }
+  if (stateMachine !== undefined && stateMachine !== expected.stateMachine) {
+    throw new RaftError(
+      "RAFT_WRONG_STATE_MACHINE",
+      `this data belongs to the state machine "${stateMachine}", not to "${expected.stateMachine}": use the program that has written it, or another folder`,
     );
   }
 }

@@ -134,8 +134,11 @@ export class LogStorage implements Storage {
     // The guard comes first, because a log without a guard counts as damaged.
     const guard = await Guard.of(log, folder, names, identity.newStoreId);
     const { storeId } = guard;
-    const { clusterId, name } = identity;
-    const settings = { segmentBytes: this.#segmentBytes, log: { clusterId, name, storeId } };
+    const { clusterId, name, stateMachine } = identity;
+    const settings = {
+      segmentBytes: this.#segmentBytes,
+      log: { clusterId, name, storeId, stateMachine },
+    };
     const segments = new Segments(folder, settings, log.segments);
     const later = (change: () => Promise<void>): Promise<void> => segments.later(change);
     const snapshots = new Snapshots({ folder, storeId, later });

@@ -210,6 +210,7 @@ export class FakeCluster implements ClientLink {
         await this.#change(node, "cancel", signal);
         return { index: this.index, members: this.#status(node).members };
       },
+      ready: () => Promise.resolve(),
       transferLeadership: async (target, { signal }) => {
         await this.#change(node, { transfer: target }, signal);
         this.leader = target ?? this.members.find((id) => id !== node);
