@@ -42,9 +42,22 @@ test("a newcomer stops if its joint configuration is overwritten and the change 
 test("a newcomer that has missed the cancellation says what it waits for", async () => {
   const faults: Schedule["faults"] = [
     ...schedule.faults.filter(({ action }) => action.type !== "partition"),
+    // The newcomer gets the entry that adds it later than the others, and nothing after that.
+    {
+      id: 5,
+      when: { type: "at", atMs: 1900 },
+      action: { type: "disk-stall", target: 3, forMs: 1000 },
+    },
     {
       id: 4,
-      when: { type: "on", event: "first-entry", fromMs: 2000, untilMs: 8000, times: 1, delayMs: 0 },
+      when: {
+        type: "on",
+        event: "adds-members",
+        fromMs: 2500,
+        untilMs: 8000,
+        times: 1,
+        delayMs: 0,
+      },
       action: { type: "isolate", target: 3, direction: "both", clients: false, forMs: 5000 },
     },
   ];
