@@ -24,6 +24,7 @@ const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
   crash: ["damagesNoticed"],
   snapshots: ["damagesNoticed"],
   members: ["damagesNoticed"],
+  raft: ["duplicatesSuppressed"],
   clock: ["restarts", "damagesNoticed", "unsyncedBatchesLost", "snapshotsInstalled", "truncations"],
 };
 
@@ -87,7 +88,7 @@ export class BatchReport {
     this.#excused = [
       ...(guided ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
-      ...(profile === "members" ? [] : ["membersChanged" as const]),
+      ...(profile === "members" || profile === "raft" ? [] : ["membersChanged" as const]),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),
     ];
   }

@@ -3,7 +3,7 @@
  * and printed as JSON.
  */
 
-import { runSchedule } from "./kv/run.ts";
+import { runProfile } from "./profiles/run.ts";
 import { recordStates } from "./guided/abstract-state.ts";
 import type { Reached } from "./guided/abstract-state.ts";
 import { generate } from "./schedule/generate.ts";
@@ -56,7 +56,7 @@ export async function runSeed(task: SeedTask): Promise<SeedResult> {
     const schedule = scheduleOf(task);
     const reached = new Map<number, number>();
     const hooks = task.schedule === undefined ? {} : { onStep: recordStates(reached) };
-    const { hash, violation, events, simulatedMs, counts } = await runSchedule(schedule, hooks);
+    const { hash, violation, events, simulatedMs, counts } = await runProfile(schedule, hooks);
     const verdict = violation === undefined ? "ok" : "violation";
     const realMs = Math.round(performance.now() - begin);
     const command = task.schedule === undefined ? commandOf(task) : "";

@@ -1,13 +1,13 @@
 /**
  * The part of a simulation that depends on the replicated state machine: the machine itself, its clients and its
- * checks. `kv/application.ts` implements it for the key-value store, and `custom/application.ts` for a user's state
- * machine. The rest of the simulator is independent of both.
+ * checks. `kv/application.ts` implements it for the key-value store, `raft/application.ts` for a trivial state machine, and
+ * `custom/application.ts` for a user's one. The rest of the simulator is independent of them.
  */
 
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import type { LogIndex } from "../../src/core/types.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
-import type { NodeOptions } from "../../src/node/node.ts";
+import type { NodeOptions, RaftNode } from "../../src/node/node.ts";
 import type { TableStore } from "../../src/tables/table-store.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
 import type { Ghost } from "../safety/ghost.ts";
@@ -44,6 +44,8 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly schedule: Schedule;
   readonly scheduler: Scheduler;
   readonly network: ClientNetwork;
+  /** Returns the member that runs on a node, for calls that need no connection. */
+  readonly nodeAt: (slot: number) => RaftNode | undefined;
   readonly onInvoke: (operation: Operation) => void;
   readonly onReturn: (operation: Operation) => void;
 }

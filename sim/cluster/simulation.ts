@@ -92,6 +92,10 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
       schedule,
       scheduler: this.scheduler,
       network: this.clients,
+      nodeAt: (slot) => {
+        const process = this.processes[slot];
+        return process?.isForeign === false ? process.node : undefined;
+      },
       onInvoke: (operation) => this.safety.onInvoke(operation),
       onReturn: (operation) => this.safety.onReturn(operation),
     });

@@ -23,7 +23,7 @@ import type { Rules } from "../../src/util/check-options.ts";
 import { stateMachineMethods } from "../../src/interfaces/state-machine.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 import { PROFILES } from "../schedule/schedule.ts";
-import type { Profile } from "../schedule/schedule.ts";
+import type { FaultProfile } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";
 import type { Digest } from "./digest.ts";
 
@@ -78,7 +78,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
   /** Number of members: 1 to 7. By default each seed chooses it. */
   readonly nodes?: number | undefined;
   /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
-  readonly profile?: Profile | undefined;
+  readonly profile?: FaultProfile | undefined;
   /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
   readonly durationMs?: number | undefined;
   /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 with `jobs`. */
@@ -183,7 +183,7 @@ export interface Settings {
   readonly firstSeed: number;
   readonly runs: number;
   readonly nodes: number | undefined;
-  readonly profile: Profile;
+  readonly profile: FaultProfile;
   readonly durationMs: number;
   readonly callsPerSecond: number;
   readonly shrinkRuns: number;
@@ -199,7 +199,7 @@ const rules: Rules<keyof CustomOptions> = {
   runs: integer(1, 1_000_000),
   seed: integer(0),
   nodes: integer(1, 7),
-  profile: oneOf(...PROFILES),
+  profile: oneOf(...PROFILES.filter((name) => name !== "raft")),
   durationMs: integer(100, 3_600_000),
   callsPerSecond: integer(1, 1000),
   shrinkRuns: integer(0, 100_000),

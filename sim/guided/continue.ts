@@ -57,7 +57,7 @@ function drawWhen(rng: Rng, fromMs: number, untilMs: number): When {
   return { type: "on", event, fromMs, untilMs, times: 1, delayMs: rng.pick([0, 0, 0, 30]) };
 }
 
-function drawAction(rng: Rng, { nodes, profile }: Schedule): Action {
+function drawAction(rng: Rng, { nodes, founders }: Schedule): Action {
   const forMs = rng.pick([300, 1000, 3000]);
   const target = rng.chance(300_000) ? "leader" : rng.below(nodes);
   const set = rng.between(1, Math.max(1, 2 ** nodes - 2));
@@ -72,6 +72,6 @@ function drawAction(rng: Rng, { nodes, profile }: Schedule): Action {
     { type: "partition", side: set, clients: false, forMs },
     { type: "isolate", target, direction: "both", clients: false, forMs },
     { type: "crash", target, downMs: forMs },
-    ...(profile === "members" ? requests : []),
+    ...(founders === undefined ? [] : requests),
   ]);
 }

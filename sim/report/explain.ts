@@ -10,7 +10,7 @@ import { historyOf } from "../kv/to-history.ts";
 import { regressionName, regressionTest, REGRESSIONS_FOLDER } from "./regression.ts";
 import { reportHtml } from "./report.ts";
 import type { RunName } from "./report.ts";
-import type { KvOperation } from "../kv/operation.ts";
+import { runProfile } from "../profiles/run.ts";
 import { sizeOf, shrink } from "./shrink.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { shellWord } from "../util/shell-quote.ts";
@@ -78,15 +78,21 @@ export async function writeRun(
   run: RunName,
   { report, history }: RunFiles,
 ): Promise<string | undefined> {
-  const { outcome, events } = await recorded(schedule);
-  const problem = report && writeOutput(report, reportHtml(outcome, events, run));
-  return problem ?? (history && writeOutput(history, toJsonLines(historyOf(outcome.history))));
+  if (report !== undefined) {
+    const { outcome, events } = await recorded(schedule);
+    const problem = writeOutput(report, reportHtml(outcome, events, run));
+    if (problem !== undefined) return problem;
+  }
+  if (history === undefined) return undefined;
+  if (schedule.profile === "raft")
+    return "--history needs clients of the key-value store, which the profile raft does not have";
+  return writeOutput(history, toJsonLines(historyOf((await runSchedule(schedule)).history)));
 }
 
 async function recorded(
   schedule: Schedule,
-): Promise<{ readonly outcome: Outcome<KvOperation>; readonly events: readonly TraceEvent[] }> {
+): Promise<{ readonly outcome: Outcome; readonly events: readonly TraceEvent[] }> {
   const events: TraceEvent[] = [];
-  const outcome = await runSchedule(schedule, { onEvent: (event) => events.push(event) });
+  const outcome = await runProfile(schedule, { onEvent: (event) => events.push(event) });
   return { outcome, events };
 }

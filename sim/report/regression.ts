@@ -16,12 +16,12 @@ export function regressionTest(schedule: Schedule, { property, text }: Violation
 
 import { expect, test } from "vitest";
 import type { Schedule } from "../../../sim/schedule/schedule.ts";
-import { runSchedule } from "../../../sim/kv/run.ts";
+import { runProfile } from "../../../sim/profiles/run.ts";
 
 const schedule = ${JSON.stringify(schedule, undefined, 2)} as Schedule;
 
 test(${JSON.stringify(`${property} holds, ${schedule.nodes} nodes, seed ${schedule.seed}`)}, async () => {
-  const { violation } = await runSchedule(schedule);
+  const { violation } = await runProfile(schedule);
   expect(violation).toBeUndefined();
 });
 `;

@@ -3,7 +3,7 @@
  * continues from it. `simplify.ts` decides which schedules are tried, and in which order.
  */
 
-import { runSchedule } from "../kv/run.ts";
+import { runProfile } from "../profiles/run.ts";
 import { plural } from "../util/plural.ts";
 import { decisionsOf, weightOf } from "../schedule/schedule-edits.ts";
 import type { Schedule } from "../schedule/schedule.ts";
@@ -68,7 +68,7 @@ export async function shrink(
 }
 
 async function violationOfRun(schedule: Schedule): Promise<Violation | undefined> {
-  return (await runSchedule(schedule)).violation;
+  return (await runProfile(schedule)).violation;
 }
 
 function weight(schedule: Schedule, violation: Violation): number {

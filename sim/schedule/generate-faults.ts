@@ -11,7 +11,7 @@ import { LONGER_THAN_TIMEOUTS, PATTERNS } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
 import { TRIGGER_EVENTS } from "./schedule.ts";
 import { DAMAGED_RECORDS } from "./action.ts";
-import type { Fault, Profile, When } from "./schedule.ts";
+import type { Fault, FaultProfile, When } from "./schedule.ts";
 import type {
   Action,
   ActionType,
@@ -69,7 +69,7 @@ const FAMILIES = {
   clock: ["clock-jump", "clock-drift", "pause"],
 } as const satisfies Readonly<Record<Family, readonly ActionType[]>>;
 
-const FAMILIES_OF_PROFILE: Readonly<Record<Profile, readonly Family[]>> = {
+const FAMILIES_OF_PROFILE: Readonly<Record<FaultProfile, readonly Family[]>> = {
   default: ["process", "network", "disk", "clock"],
   calm: [],
   network: ["network"],

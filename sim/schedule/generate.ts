@@ -14,6 +14,7 @@ import type {
   ClientPlan,
   ClockModel,
   DiskModel,
+  FaultProfile,
   NetworkModel,
   OperationType,
   PlannedOperation,
@@ -32,7 +33,29 @@ export interface GenerateOptions {
 }
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
-  const { profile = "default", durationMs = 20_000 } = options;
+  const { profile = "default" } = options;
+  return profile === "raft" ? generateForRaft(seed, options) : generateWith(seed, profile, options);
+}
+
+/**
+ * Takes the schedule of the profile `default` or `members`. Its calls become plain writes and reads. There are fewer of them, because
+ * Raft does not care what they contain.
+ */
+function generateForRaft(seed: number, options: GenerateOptions): Schedule {
+  const rng = new Rng(seed, "generate raft alone");
+  const faults = rng.pick(["default", "members"] as const);
+  const rate = rng.pick([30, 10, 10, 4]);
+  const { operationsPerSecond = rate } = options;
+  const schedule = generateWith(seed, faults, { ...options, operationsPerSecond });
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const isRead = operation.type === "get" || operation.type === "local-get";
+    return isRead ? operation : { ...operation, type: "put" };
+  });
+  return { ...schedule, profile: "raft", operations };
+}
+
+function generateWith(seed: number, profile: FaultProfile, options: GenerateOptions): Schedule {
+  const { durationMs = 20_000 } = options;
   const rng = (concern: string): Rng => new Rng(seed, `generate ${concern}`);
   // With few operations between two snapshots, a follower sometimes lacks just one entry.
   const operationsPerSecond = options.operationsPerSecond ?? rng("rate").pick([50, 50, 50, 10, 4]);

@@ -1,11 +1,11 @@
 /** Patterns: groups of faults that belong together. Most are known from the literature. */
 
 import type { Rng } from "../util/random.ts";
-import type { Fault, Profile, RaftSettings, When } from "./schedule.ts";
+import type { Fault, FaultProfile, RaftSettings, When } from "./schedule.ts";
 import type { Action, Target } from "./action.ts";
 
 export interface FaultContext {
-  readonly profile: Profile;
+  readonly profile: FaultProfile;
   readonly nodes: number;
   /** Number of nodes that found the cluster. */
   readonly founders: number;

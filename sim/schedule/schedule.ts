@@ -63,12 +63,16 @@ export const PROFILES = [
   "snapshots",
   "tiny",
   "members",
+  "raft",
 ] as const;
 /**
  * The faults of a run: all kinds, none, or those of one kind. `tiny` has all kinds, with very small limits. `members` changes
- * the members during the run.
+ * the members during the run. `raft` has the faults of `default` and of `members`, with a trivial state machine instead of the
+ * key-value store.
  */
 export type Profile = (typeof PROFILES)[number];
+/** The profiles that only choose faults, and so work with any state machine. */
+export type FaultProfile = Exclude<Profile, "raft">;
 
 /** The behaviour of all links without faults. */
 export interface NetworkModel {

@@ -1,6 +1,6 @@
 /** Tests of whole runs: they have no violations, are reproducible, and depend only on the schedule. */
 
-import { runSchedule } from "../../../sim/kv/run.ts";
+import { runProfile } from "../../../sim/profiles/run.ts";
 import { describe, expect, test } from "vitest";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { PROFILES } from "../../../sim/schedule/schedule.ts";
@@ -15,7 +15,7 @@ describe("runs without violations", () => {
     test(`runs of the profile "${profile}" have no violation`, async () => {
       // These seeds have few calls, but many faults. With the last two, clients also send random commands.
       for (const seed of [23, 76, 81]) {
-        const { violation } = await runSchedule(generate(seed, { ...SHORT, profile }));
+        const { violation } = await runProfile(generate(seed, { ...SHORT, profile }));
         expect(violation, `seed ${seed} of ${profile}`).toBeUndefined();
       }
     });
@@ -23,7 +23,7 @@ describe("runs without violations", () => {
 
   test("runs of the default profile with each cluster size have no violation", async () => {
     for (let nodes = 1; nodes <= 7; nodes += 1) {
-      const { violation, counts } = await runSchedule(generate(100 + nodes, { ...SHORT, nodes }));
+      const { violation, counts } = await runProfile(generate(100 + nodes, { ...SHORT, nodes }));
       expect(violation, `seed ${100 + nodes} with ${nodes} nodes`).toBeUndefined();
       expect(counts.committed).toBeGreaterThan(0);
     }
@@ -35,9 +35,9 @@ describe("reproducible runs", () => {
     const first: TraceEvent[] = [];
     const second: TraceEvent[] = [];
     const schedule = generate(23, SHORT);
-    const one = await runSchedule(schedule, { onEvent: (event) => first.push(event) });
+    const one = await runProfile(schedule, { onEvent: (event) => first.push(event) });
     const copy = JSON.parse(JSON.stringify(schedule)) as Schedule;
-    const two = await runSchedule(copy, { onEvent: (event) => second.push(event) });
+    const two = await runProfile(copy, { onEvent: (event) => second.push(event) });
     expect(two.hash).toBe(one.hash);
     expect(second).toEqual(first);
     expect(first.length).toBeGreaterThan(100);
@@ -45,16 +45,16 @@ describe("reproducible runs", () => {
 
   test("the hash depends on the seed, but not on an event listener", async () => {
     const schedule = generate(76, SHORT);
-    const { hash } = await runSchedule(schedule);
-    expect((await runSchedule(schedule, { onEvent: () => undefined })).hash).toBe(hash);
-    expect((await runSchedule(generate(81, SHORT))).hash).not.toBe(hash);
+    const { hash } = await runProfile(schedule);
+    expect((await runProfile(schedule, { onEvent: () => undefined })).hash).toBe(hash);
+    expect((await runProfile(generate(81, SHORT))).hash).not.toBe(hash);
   });
 
   test("a single changed byte of a message changes the hash", async () => {
     const options = { ...SHORT, operationsPerSecond: 50, profile: "calm", nodes: 3 } as const;
     const schedule = generate(6, options);
-    const { hash } = await runSchedule(schedule);
-    const changed = await runSchedule(schedule, {
+    const { hash } = await runProfile(schedule);
+    const changed = await runProfile(schedule, {
       tamper: ({ bytes, message }) => {
         // The last 16 bytes of a heartbeat are its round and its time.
         if (message.type === "Heartbeat" && message.round === 9) bytes[bytes.length - 9] = 8;
@@ -73,7 +73,7 @@ test("a schedule without some nodes, faults and operations is valid", async () =
       faults: schedule.faults.filter(({ id }) => id % 2 === 0),
       operations: schedule.operations.filter(({ id }) => id % 3 === 0),
     };
-    expect((await runSchedule(part)).violation, `with ${nodes} nodes`).toBeUndefined();
+    expect((await runProfile(part)).violation, `with ${nodes} nodes`).toBeUndefined();
   }
 });
 

@@ -1,0 +1,19 @@
+/** Simulates Raft alone: a trivial state machine, and calls that go directly to the nodes. */
+
+import { durableTables } from "../../src/tables/durable.ts";
+import { memoryTables } from "../../src/tables/memory.ts";
+import type { Application } from "../cluster/application.ts";
+import { ChecksumChecks } from "./checks.ts";
+import { checksumMachine } from "./machine.ts";
+import { DirectWorkload } from "./workload.ts";
+import type { DirectCall } from "./workload.ts";
+
+export const raftApplication: Application<DirectCall> = {
+  member: ({ clock, store }) => ({
+    stateMachine: checksumMachine(
+      store === undefined ? memoryTables() : durableTables(store, clock),
+    ),
+  }),
+  workload: (world) => new DirectWorkload(world),
+  checks: (ghost) => new ChecksumChecks(ghost),
+};
