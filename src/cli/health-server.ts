@@ -5,19 +5,22 @@
 
 import { createServer } from "node:http";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import { systemClock } from "../interfaces/clock.ts";
 import { Metrics } from "../metrics/index.ts";
 import type { RaftNode } from "../node/node.ts";
+import { connectionLimits } from "../transport/tcp-limits.ts";
 import { cannotListen } from "../transport/tcp-server.ts";
+import { BACKLOG, WaitingRoom } from "../transport/waiting-room.ts";
 import { parseAddress } from "../util/address.ts";
 
 /** Maximum time to wait until the member is ready, before the answer is no. */
 const READY_WITHIN_MS = 2000;
 
-/** Maximum time for a client to send its request. */
-const REQUEST_TIMEOUT_MS = 2000;
+/** Maximum time for a client to send its request and to read the answer. */
+const CONNECTION_TIMEOUT_MS = 5000;
 const MAX_HEADER_BYTES = 4096;
-const MAX_CONNECTIONS = 64;
 
 interface Answer {
   readonly code: number;
@@ -34,6 +37,8 @@ export class HealthServer {
   #started: Pick<RaftNode, "ready" | "status"> | undefined;
   /** The question whether the member is ready. All clients wait for the same answer, so that they are no load for the cluster. */
   #ready: Promise<boolean> | undefined;
+  /** The same answer, but `false` if it takes too long. */
+  #readyInTime: Promise<boolean> | undefined;
   readonly #server: Server;
   readonly #metrics = new Metrics();
   readonly #paths: Readonly<Record<string, () => Answer | Promise<Answer>>> = {
@@ -47,17 +52,21 @@ export class HealthServer {
   };
 
   private constructor() {
-    const limits = {
-      maxHeaderSize: MAX_HEADER_BYTES,
-      headersTimeout: REQUEST_TIMEOUT_MS,
-      requestTimeout: REQUEST_TIMEOUT_MS,
-      connectionsCheckingInterval: REQUEST_TIMEOUT_MS,
-    };
-    this.#server = createServer(
-      limits,
-      (request, response) => void this.#answer(request, response),
-    );
-    this.#server.maxConnections = MAX_CONNECTIONS;
+    const asking = new WeakSet<Socket>();
+    // Every client is a stranger here, so no connection is released.
+    const room = new WaitingRoom({
+      clock: systemClock,
+      size: connectionLimits().web,
+      timeoutMs: CONNECTION_TIMEOUT_MS,
+      hasProgressed: (socket) => asking.has(socket),
+    });
+    this.#server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
+      // The connection ends after the first answer.
+      if (asking.has(request.socket)) return;
+      asking.add(request.socket);
+      void this.#answer(request, response);
+    });
+    this.#server.on("connection", (socket: Socket) => room.enter(socket));
   }
 
   /** Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. */
@@ -69,7 +78,7 @@ export class HealthServer {
         health.close();
         reject(cannotListen(address, error));
       });
-      health.#server.listen({ ...address, exclusive: true }, resolve);
+      health.#server.listen({ ...address, exclusive: true, backlog: BACKLOG }, resolve);
     });
     return health;
   }
@@ -106,11 +115,12 @@ export class HealthServer {
 
   async #readiness(): Promise<Answer> {
     this.#ready ??= this.#untilReady().finally(() => (this.#ready = undefined));
-    const isReady = await Promise.race([
+    // A race for each request would stay in memory until the member is ready.
+    this.#readyInTime ??= Promise.race([
       this.#ready,
       delay(READY_WITHIN_MS, false, { ref: false }),
-    ]);
-    if (isReady) return { code: 200, text: "ready\n" };
+    ]).finally(() => (this.#readyInTime = undefined));
+    if (await this.#readyInTime) return { code: 200, text: "ready\n" };
     const reason = this.#started?.status().waitingFor ?? "it has not caught up with a leader";
     return { code: 503, text: `not ready: ${reason}\n` };
   }

@@ -7,13 +7,15 @@ import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { KvClient } from "../kv/client.ts";
 import { storeCalls } from "../kv/name.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
+import { connectionLimits } from "../transport/tcp-limits.ts";
 import type { TlsOptions } from "../transport/tls.ts";
+import { BACKLOG, WaitingRoom } from "../transport/waiting-room.ts";
 import { pageFiles } from "./assets.ts";
 import { Collector } from "./collector.ts";
 import type { Playground } from "./playground.ts";
@@ -38,6 +40,9 @@ const MAX_BODY_BYTES = 8 * 2 ** 20;
 
 /** Maximum time in milliseconds for the cluster to answer a request of the page. */
 const TIMEOUT_MS = 5000;
+
+/** Maximum time in milliseconds for a connection to send a request with the token. */
+const STRANGER_TIMEOUT_MS = 5000;
 
 /** The page loads nothing from elsewhere, and text can never become a part of it as HTML or as a script. */
 const POLICY = [
@@ -66,13 +71,18 @@ export class Dashboard {
   readonly #server: Server;
   readonly #token = randomBytes(24).toString("base64url");
   readonly #files = pageFiles();
+  readonly #strangers = new WaitingRoom({
+    clock: systemClock,
+    size: connectionLimits().web,
+    timeoutMs: STRANGER_TIMEOUT_MS,
+  });
   readonly #collector: Collector;
   readonly #requests: PageRequests;
 
   /** Starts the server. Rejects with `RAFT_ADDRESS_IN_USE` if the port is taken. */
   static async start(options: DashboardOptions): Promise<Dashboard> {
     const server = createServer();
-    server.listen(options.port, "127.0.0.1");
+    server.listen({ port: options.port, host: "127.0.0.1", backlog: BACKLOG });
     try {
       await once(server, "listening");
     } catch (cause) {
@@ -90,6 +100,7 @@ export class Dashboard {
     const client = KvClient.connect({ endpoints, link: link(), timeoutMs: TIMEOUT_MS });
     this.#collector = new Collector({ ...options, calls, link, clock: systemClock });
     this.#requests = { calls, client, allowsChanges, playground };
+    server.on("connection", (socket: Socket) => this.#strangers.enter(socket));
     server.on("request", (request, response) => {
       this.#serve(request, response).catch(() => response.destroy());
     });
@@ -113,6 +124,7 @@ export class Dashboard {
     const [, token = "", ...rest] = pathname.split("/");
     const refusal = refusalOf(request) ?? (isSame(token, this.#token) ? undefined : WRONG_TOKEN);
     if (refusal !== undefined) return send(response, 403, "text/plain", `${refusal}\n`);
+    this.#strangers.release(request.socket);
 
     if (rest.length === 0) return redirect(response, `/${token}/`);
     const path = rest.join("/");

@@ -5,7 +5,7 @@
  * ```
  * member   ["peer", magic, version, cluster, expected name, ...identity] -->
  * question ["identify", magic, version, cluster]                         -->
- * client   ["client", magic, version, cluster or ""]                     -->
+ * client   ["client", magic, version, cluster or "", process]            -->
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
  *
  * identity: name, node id, cluster uid, address, format version, interval between keep-alive frames in milliseconds,
@@ -18,6 +18,7 @@
  * UTF-8, and unable to allocate more memory than it has received.
  */
 
+import { randomUUID } from "node:crypto";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import { type Frame, frameOf } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
@@ -29,12 +30,17 @@ import type { PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
 
 const MAGIC = "quorate";
 
+/** Random id of this process, by which a member recognizes the connections of one client. */
+let processId: string | undefined;
+
 /** The result of a handshake between members. If the connection is lost instead, the functions below reject. */
 export type PeerResult = Introduced | Refused;
 
 /** `answered`: the other side only wanted to know who is here. */
 export type HandshakeResult =
-  PeerResult | { readonly type: "client" } | { readonly type: "answered" };
+  | PeerResult
+  | { readonly type: "client"; readonly process: string }
+  | { readonly type: "answered" };
 
 /** One side has refused the other one. The connection is still open, so that the refusal can leave. */
 export interface Refused {
@@ -48,14 +54,12 @@ export interface Refused {
 }
 
 /**
- * Answers the handshake of a member or a client. `noRoom` returns the reason if there is no room for another client. When
- * this resolves, an accepted client still waits for `welcome` or `refuse`, because only the node knows whether it serves
- * clients.
+ * Answers the handshake of a member or a client. When this resolves, an accepted client still waits for `welcome` or `refuse`,
+ * because there may be no room for it, and only the node knows whether it serves clients.
  */
 export async function answerHandshake(
   socket: FrameSocket,
   context: TcpContext,
-  noRoom: () => string | undefined,
 ): Promise<HandshakeResult> {
   const [role, magic, version, clusterId, expected, ...identity] = parse(await socket.nextFrame());
   if (magic !== MAGIC || version !== WIRE_VERSION) {
@@ -86,9 +90,7 @@ export async function answerHandshake(
   if (role !== "client") {
     throw new RaftError("RAFT_BAD_FRAME", "a handshake must start with peer, identify or client");
   }
-  const reason = noRoom();
-  if (reason === undefined) return { type: "client" };
-  return refuse(socket, name, { code: "RAFT_OVERLOADED", reason });
+  return { type: "client", process: expected ?? "" };
 }
 
 /** Performs the handshake of a member that has dialled the member `expected`. */
@@ -120,7 +122,7 @@ export async function greetAs(
   address: string,
   clusterId: string,
 ): Promise<PeerIdentity> {
-  socket.send(message(role, MAGIC, WIRE_VERSION, clusterId));
+  socket.send(message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID())));
   const answer = await answerTo(socket);
   const refusal =
     answer.type === "refused" ? answer.refusal : checkCertificate(socket, answer.peer.name);

@@ -65,7 +65,7 @@ export class TcpClientLink implements ClientLink {
       const options = { tls: this.#tls, clock, controller: opening, onProgress };
       const connection = await dial(address, options, async (socket) => {
         await greetAs("client", socket, address, this.#options.clusterId ?? "");
-        return new TcpConnection(socket);
+        return new TcpConnection(socket, clock);
       });
       clock.defer(() => connection.serve(handler, () => this.#open.delete(opening)));
       return connection;

@@ -1,6 +1,7 @@
 /** Limits of the TCP transport: sizes, numbers and timeouts. */
 
-import { callLibc } from "../util/libc.ts";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import type { FrameSocketLimits } from "./frame-socket.ts";
 
 const MIB = 1024 * 1024;
@@ -35,22 +36,48 @@ export const KEEP_ALIVE_MS = 1000;
 /** The same interval for older members, which do not announce it. */
 export const OLD_KEEP_ALIVE_MS = 5000;
 
-/** Maximum number of incoming connections that have not completed the handshake. */
-export const MAX_PENDING_HANDSHAKES = 128;
+/** Maximum numbers of incoming connections. Together they leave a quarter of the files of the process to the storage. */
+export interface ConnectionLimits {
+  /** Number of files and sockets that this process may have open. */
+  readonly files: number;
+  readonly clients: number;
+  /** Connections to a member's port that have not completed the handshake. */
+  readonly pending: number;
+  /**
+   * Connections that peers have dialled, in addition to one for each member. Everyone who may connect can do so under many names
+   * or stores.
+   */
+  readonly peers: number;
+  /** Connections of strangers to a port for HTTP. */
+  readonly web: number;
+}
+
+export function connectionLimits(): ConnectionLimits {
+  const files = openFileLimit();
+  const share = (divisor: number, max: number): number =>
+    Math.min(max, Math.floor(files / divisor));
+  return {
+    files,
+    clients: share(2, Infinity),
+    pending: share(8, 1024),
+    peers: share(16, 256),
+    web: share(16, 1024),
+  };
+}
 
 /**
- * Maximum number of connections that peers have dialled; the oldest one is closed. A cluster has fewer members, but without
- * TLS anyone can connect under many names.
+ * Returns how many files and sockets this process may have open at once, or `Infinity` if that is unknown. `process.report` has this
+ * number, too, but not in Deno, and by default it blocks the process for DNS lookups of all open sockets.
  */
-export const MAX_ACCEPTED_PEERS = 256;
-
-/** Returns how many files and sockets this process may have open at once. On Windows there is no such limit. */
 export function openFileLimit(): number {
-  if (process.platform === "win32") return Infinity;
-  const limits = new BigUint64Array(2);
-  const RLIMIT_NOFILE = process.platform === "linux" ? 7 : 8;
-  const error = callLibc("int getrlimit(int, void *)", RLIMIT_NOFILE, limits);
-  const [current = 0n] = limits;
-  // RLIM_INFINITY is 2^64 - 1 on Linux, and 2^63 - 1 on macOS and the BSDs.
-  return error === 0 && current < 2n ** 63n - 1n ? Number(current) : Infinity;
+  try {
+    const limit =
+      process.platform === "linux"
+        ? /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1]
+        : execFileSync("/bin/sh", ["-c", "ulimit -n"], { encoding: "utf8" });
+    return Number(limit) > 0 ? Number(limit) : Infinity;
+  } catch {
+    // Windows has no such limit, and a sandbox may hide it.
+    return Infinity;
+  }
 }

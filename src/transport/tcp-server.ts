@@ -1,34 +1,56 @@
-/** Accepts connections, with or without TLS, and limits how many of them have not completed the handshake. */
+/** Accepts connections, with or without TLS, and keeps them in a waiting room until their handshake is complete. */
 
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 import { type Address, formatAddress } from "../util/address.ts";
-import { messageOf, RaftError } from "../errors.ts";
+import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./tcp-limits.ts";
 import { secureContextOptions, type TlsOptions } from "./tls.ts";
+import { BACKLOG, WaitingRoom } from "./waiting-room.ts";
+
+/** Maximum number of failed handshakes that are logged in a minute. Strangers can cause any number of different errors. */
+const MAX_WARNINGS_PER_MINUTE = 20;
 
 export interface TcpServerOptions {
   readonly address: Address;
   readonly tls: TlsOptions | undefined;
   /** Maximum number of connections that have not completed the handshake. */
   readonly maxPending: number;
-  /** Called for each accepted socket. Resolves when the handshake has ended, successfully or not. Never rejects. */
-  onSocket(socket: Socket): Promise<void>;
-  onProblem(remoteHost: string, problem: string): void;
+  readonly clock: Clock;
+  /**
+   * Performs the handshake of an accepted socket, and calls `keep` if the connection is there to stay. Otherwise the connection is
+   * closed when its time is over. Rejects if the handshake fails.
+   */
+  onSocket(socket: Socket, keep: () => void): Promise<void>;
+  /** Returns whether the problem was logged. */
+  onProblem(remoteHost: string, problem: string): boolean;
 }
 
 export class TcpServer {
   readonly #options: TcpServerOptions;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
-  /** Number of sockets in `#sockets` that have completed the handshake. */
-  #known = 0;
+  readonly #room: WaitingRoom;
+  /** Number of warnings about handshakes in the minute that has started at `since`. */
+  #warnings = { count: 0, since: -Infinity };
   #listening: Promise<void> | undefined;
   #closed = false;
 
   constructor(options: TcpServerOptions) {
     this.#options = options;
-    const { tls } = options;
+    const { tls, clock, maxPending } = options;
+    this.#room = new WaitingRoom({
+      clock,
+      size: maxPending,
+      timeoutMs: HANDSHAKE_TIMEOUT_MS,
+      // TLS has answered the first message, and waits for the second one.
+      hasProgressed: (socket) => socket.bytesWritten > 0,
+      onClosed: (host, reason) =>
+        reason === "late"
+          ? this.#warn(host, `no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`)
+          : this.#warn(host, "too many connections without a handshake: the oldest are closed"),
+    });
     this.#server =
       tls === undefined
         ? createServer()
@@ -36,19 +58,19 @@ export class TcpServer {
             ...secureContextOptions(tls),
             requestCert: true,
             rejectUnauthorized: true,
-            handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
           });
     this.#server.on("connection", (socket: Socket) => {
       this.#admit(socket);
       if (tls === undefined && !socket.destroyed) void this.#serve(socket);
     });
     this.#server.on("secureConnection", (socket: Socket) => void this.#serve(socket));
-    this.#server.on("tlsClientError", (error: Error, socket: TLSSocket) =>
-      options.onProblem(
-        socket.remoteAddress ?? "unknown",
-        `TLS failed: ${tlsReason(error, socket)}`,
-      ),
-    );
+    this.#server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
+      // A connection that just ends is a check of the port, or was closed by the waiting room.
+      const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
+      if (!hasEnded)
+        this.#warn(socket.remoteAddress ?? "unknown", `TLS failed: ${tlsReason(error, socket)}`);
+      socket.destroy();
+    });
   }
 
   /** The address as `host:port`, or `undefined` while the server is not listening. */
@@ -67,7 +89,7 @@ export class TcpServer {
     this.#listening = new Promise((resolve, reject) => {
       this.#server.once("error", (error) => reject(cannotListen(this.#options.address, error)));
       // Otherwise the workers of `node:cluster` would share the port, and a connection could reach any of them.
-      this.#server.listen({ ...this.#options.address, exclusive: true }, () => {
+      this.#server.listen({ ...this.#options.address, exclusive: true, backlog: BACKLOG }, () => {
         this.#server.on("error", (error) => this.#options.onProblem("server", messageOf(error)));
         resolve();
       });
@@ -78,6 +100,7 @@ export class TcpServer {
   /** Stops listening and destroys all accepted sockets. Resolves when the port is free. */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#room.clear();
     for (const socket of this.#sockets) socket.destroy();
     await this.#listening?.catch(() => undefined);
     await new Promise((resolve) => this.#server.close(resolve));
@@ -88,20 +111,28 @@ export class TcpServer {
       socket.destroy();
       return;
     }
-    if (this.#sockets.size - this.#known >= this.#options.maxPending) {
-      socket.destroy();
-      this.#options.onProblem("server", "too many connections without a completed handshake");
-      return;
-    }
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
+    this.#room.enter(socket);
   }
 
   async #serve(socket: Socket): Promise<void> {
-    await this.#options.onSocket(socket);
-    if (socket.closed) return;
-    this.#known += 1;
-    socket.once("close", () => (this.#known -= 1));
+    const host = socket.remoteAddress ?? "unknown";
+    try {
+      await this.#options.onSocket(socket, () => this.#room.release(socket));
+    } catch (error) {
+      // The waiting room has its own warnings for the connections that it closes.
+      const isClosedHere = isRaftError(error, "RAFT_CONNECTION_LOST") && !socket.readableEnded;
+      if (!isClosedHere) this.#warn(host, messageOf(error));
+      socket.destroy();
+    }
+  }
+
+  #warn(host: string, problem: string): void {
+    const now = this.#options.clock.now();
+    if (now - this.#warnings.since >= 60_000) this.#warnings = { count: 0, since: now };
+    if (this.#warnings.count < MAX_WARNINGS_PER_MINUTE && this.#options.onProblem(host, problem))
+      this.#warnings.count += 1;
   }
 }
 

@@ -18,30 +18,19 @@ import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
-import { messageOf, RaftError } from "../errors.ts";
+import { RaftError } from "../errors.ts";
 import { checkOptions, hostAndPort, integer, trueOrFalse } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { type Origin, placeToTake } from "./client-places.ts";
 import { abortWith, dial } from "./dial.ts";
 import { FrameSocket } from "./frame-socket.ts";
-import {
-  answerHandshake,
-  greetAs,
-  type HandshakeResult,
-  refuse,
-  type Refused,
-  welcome,
-} from "./handshake.ts";
+import { answerHandshake, greetAs, refuse, type Refused, welcome } from "./handshake.ts";
 import { LogOnce } from "./log-once.ts";
 import { isBulk } from "./messages.ts";
 import { type Introduced, PeerLink, type TcpContext } from "./peer-link.ts";
 import { nameIn } from "./peers.ts";
 import { TcpConnection } from "./tcp-connection.ts";
-import {
-  HANDSHAKE_TIMEOUT_MS,
-  MAX_ACCEPTED_PEERS,
-  MAX_PENDING_HANDSHAKES,
-  openFileLimit,
-} from "./tcp-limits.ts";
+import { type ConnectionLimits, connectionLimits } from "./tcp-limits.ts";
 import { TcpPeer } from "./tcp-peer.ts";
 import { TcpServer } from "./tcp-server.ts";
 import { secureContextFrom, type TlsOptions, tlsRule } from "./tls.ts";
@@ -49,6 +38,7 @@ import type {
   Peer,
   PeerIdentity,
   PeerMessage,
+  PeerRefusal,
   Transport,
   TransportContext,
   TransportHandler,
@@ -69,8 +59,9 @@ export interface TcpTransportOptions {
   /** Allows listening without TLS on an address that other machines can reach. Default `false`. */
   readonly insecure?: boolean | undefined;
   /**
-   * Maximum number of client connections. Further clients are refused with `RAFT_OVERLOADED`. Default 1000. Clients may also
-   * use at most half of the files that the process may open (`ulimit -n`), because the storage and the peers need some.
+   * Maximum number of client connections. Default 1000. Clients may also use at most half of the files that the process may open
+   * (`ulimit -n`), because the storage and the peers need some. At the limit, a new client takes the place of a connection of the host
+   * or process that has the most, or of an idle one. If there is none, it is refused with `RAFT_OVERLOADED`.
    */
   readonly maxClients?: number | undefined;
 }
@@ -96,14 +87,13 @@ export class TcpTransport implements Transport {
   #server: TcpServer | undefined;
   /** Set as soon as the server listens. */
   #context: TcpContext | undefined;
-  /** Maximum number of files and sockets that this process may have open. */
-  #maxFiles = Infinity;
+  readonly #limits: ConnectionLimits = connectionLimits();
   #wanted: readonly Peer[] = [];
   /** The peers that this member dials, by name. */
   readonly #peers = new Map<string, TcpPeer>();
   /** The newest connection that each store has dialled. */
   readonly #accepted = new Map<NodeId, PeerLink>();
-  readonly #clients = new Set<FrameSocket>();
+  readonly #clients = new Map<TcpConnection, Origin>();
   /** One controller for each call of `identify` that is waiting. */
   readonly #questions = new Set<AbortController>();
   #closed: Promise<void> | undefined;
@@ -139,13 +129,12 @@ export class TcpTransport implements Transport {
     }
     const log = new LogOnce(context.logger);
     const ours: TcpContext = { ...context, handler, tls: this.#tls, log };
-    this.#maxFiles = openFileLimit();
     this.#server = new TcpServer({
       address,
       tls,
-      // The storage and the peers also need files.
-      maxPending: Math.min(MAX_PENDING_HANDSHAKES, Math.floor(this.#maxFiles / 8)),
-      onSocket: (socket) => this.#accept(socket, ours),
+      maxPending: this.#limits.pending,
+      clock: context.clock,
+      onSocket: (socket, keep) => this.#accept(socket, ours, keep),
       onProblem: (host, problem) => log.warn(host, `connections from ${host}: ${problem}`),
     });
     await this.#server.listen();
@@ -188,7 +177,7 @@ export class TcpTransport implements Transport {
   async #close(): Promise<void> {
     for (const peer of this.#peers.values()) peer.close();
     for (const link of this.#accepted.values()) link.close();
-    for (const client of this.#clients) client.close();
+    for (const client of this.#clients.keys()) client.close();
     for (const question of this.#questions) question.abort(notRunning());
     await this.#server?.close();
   }
@@ -227,40 +216,40 @@ export class TcpTransport implements Transport {
     }
   }
 
-  /** Performs the handshake of an accepted socket. Never rejects. */
-  async #accept(accepted: Socket, context: TcpContext): Promise<void> {
+  /** Performs the handshake of an accepted socket. Calls `keep` if it belongs to a peer or a client. */
+  async #accept(accepted: Socket, context: TcpContext, keep: () => void): Promise<void> {
     const socket = new FrameSocket(accepted);
-    const timer = context.clock.setTimer(HANDSHAKE_TIMEOUT_MS, () =>
-      socket.close(
-        new RaftError("RAFT_CONNECTION_LOST", `no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`),
-      ),
-    );
-    try {
-      const result = await answerHandshake(socket, context, () => this.#noRoom());
-      if (!socket.isClosed && this.#closed === undefined) this.#conclude(socket, context, result);
-    } catch (error) {
-      this.#warn(socket, messageOf(error));
-      socket.close();
-    } finally {
-      timer.cancel();
-    }
-  }
-
-  /** Returns the reason if another client must be refused. */
-  #noRoom(): string | undefined {
-    const { maxClients = 1000 } = this.#options;
-    const max = Math.min(maxClients, Math.floor(this.#maxFiles / 2));
-    if (this.#clients.size < max) return undefined;
-    const reason =
-      max < maxClients ? `, because this process may open ${this.#maxFiles} files (ulimit -n)` : "";
-    return `no room for more clients: the maximum is ${max}${reason}`;
-  }
-
-  #conclude(socket: FrameSocket, context: TcpContext, result: HandshakeResult): void {
-    if (result.type === "peer") this.#openPeer(socket, context, result);
-    else if (result.type === "client") this.#openClient(socket, context);
-    else if (result.type === "answered") socket.end();
+    const result = await answerHandshake(socket, context);
+    if (socket.isClosed || this.#closed !== undefined) return;
+    if (result.type === "peer") {
+      keep();
+      this.#openPeer(socket, context, result);
+    } else if (result.type === "client") {
+      const origin = { host: socket.remoteHost, process: result.process };
+      const refusal = this.#makeRoom(origin, context) ?? this.#openClient(socket, context, origin);
+      if (refusal === undefined) keep();
+      else this.#endRefused(socket, refuse(socket, "a client", refusal));
+    } else if (result.type === "answered") socket.end();
     else this.#endRefused(socket, result);
+  }
+
+  /** Closes the connection of another client if that is necessary and fair. Returns the reason if the new client must be refused. */
+  #makeRoom(newcomer: Origin, { clock, log }: TcpContext): PeerRefusal | undefined {
+    const { maxClients = 1000 } = this.#options;
+    const max = Math.min(maxClients, this.#limits.clients);
+    if (this.#clients.size < max) return undefined;
+    const because = `, because this process may open ${this.#limits.files} files (ulimit -n)`;
+    const reason = `no room for more clients: the maximum is ${max}${max < maxClients ? because : ""}`;
+    const places = Array.from(this.#clients, ([connection, { host, process }]) => {
+      const { usedAt, isWaiting } = connection;
+      return { connection, host, process, usedAt, isWaiting };
+    });
+    const taken = placeToTake(places, newcomer, clock.now());
+    if (taken === undefined) return { code: "RAFT_OVERLOADED", reason };
+    const { host } = taken;
+    log.warn(`${host} places`, `connections from ${host} are closed for other clients: ${reason}`);
+    taken.connection.close();
+    return undefined;
   }
 
   #openPeer(socket: FrameSocket, context: TcpContext, introduced: Introduced): void {
@@ -275,27 +264,39 @@ export class TcpTransport implements Transport {
     this.#accepted.delete(nodeId);
     this.#accepted.set(nodeId, link);
     former?.close();
-    const [oldest] = this.#accepted.values();
-    if (this.#accepted.size > MAX_ACCEPTED_PEERS) oldest?.close();
+    if (this.#accepted.size > this.#peers.size + this.#limits.peers)
+      this.#leastNeeded(link)?.close();
     link.open();
   }
 
-  #openClient(socket: FrameSocket, context: TcpContext): void {
-    const connection = new TcpConnection(socket, welcome(context));
+  /** Returns the oldest connection of a stranger, or else of a member that this one has not reached, or else of any member. */
+  #leastNeeded(newest: PeerLink): PeerLink | undefined {
+    const links = [...this.#accepted.values()].filter((link) => link !== newest);
+    const isStranger = ({ peer }: PeerLink): boolean => {
+      const dialled = this.#peers.get(peer.name);
+      return dialled === undefined || (dialled.link?.peer ?? peer).nodeId !== peer.nodeId;
+    };
+    const isUnreached = ({ peer }: PeerLink): boolean =>
+      this.#peers.get(peer.name)?.link === undefined;
+    return links.find(isStranger) ?? links.find(isUnreached) ?? links[0];
+  }
+
+  /** Returns the reason if the node refuses the client. */
+  #openClient(socket: FrameSocket, context: TcpContext, origin: Origin): PeerRefusal | undefined {
+    const connection = new TcpConnection(socket, context.clock, welcome(context));
     const client = context.handler.onClient(connection);
     if (client === undefined) {
       const reason = `${context.name} serves no clients: start it with ...kvStore() or ...withClients(stateMachine)`;
-      const refusal = { code: "RAFT_HANDSHAKE_REFUSED", reason } as const;
-      this.#endRefused(socket, refuse(socket, "a client", refusal));
-      return;
+      return { code: "RAFT_HANDSHAKE_REFUSED", reason };
     }
     connection.greet();
-    this.#clients.add(socket);
+    this.#clients.set(connection, origin);
     connection.serve(client, (error) => {
-      this.#clients.delete(socket);
+      this.#clients.delete(connection);
       if (error !== undefined)
         this.#warn(socket, `lost the connection of a client: ${error.message}`);
     });
+    return undefined;
   }
 
   #endRefused(socket: FrameSocket, { name, problem }: Refused): void {

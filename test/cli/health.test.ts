@@ -7,7 +7,10 @@ import { HealthServer } from "../../src/cli/health-server.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { connectionLimits } from "../../src/transport/tcp-limits.ts";
 import { Journal } from "../support/journal.ts";
+import { manualSystemTimers, strangers } from "../support/strangers.ts";
+import { Events } from "../transport/fixtures.ts";
 
 async function listen(): Promise<HealthServer> {
   const health = await HealthServer.listen("127.0.0.1:0");
@@ -68,4 +71,56 @@ test("the server for health checks refuses an address that is in use", async () 
   await expect(HealthServer.listen(`127.0.0.1:${port}`)).rejects.toMatchObject({
     code: "RAFT_ADDRESS_IN_USE",
   });
+});
+
+test.each([
+  ["silent", undefined],
+  ["slow", "GET /hea"],
+])("a health check is answered while %s strangers reconnect at once", async (_, says) => {
+  const health = await listen();
+  const crowd = await strangers(health.port, connectionLimits().web + 20, {
+    says,
+    reconnects: true,
+  });
+  await crowd.closed(40);
+
+  expect(await ask(health, "/healthz")).toBe("200 ok\n");
+});
+
+test("a check that waits for its answer outlasts any number of strangers", async () => {
+  manualSystemTimers();
+  const health = await listen();
+  const asked = new Events<(metrics: string) => void>();
+  health.moreMetrics = () => new Promise((resolve) => asked.add(resolve));
+  const answer = ask(health, "/metrics");
+  const finish = await asked.until();
+
+  await (await strangers(health.port, connectionLimits().web + 20)).closed(20);
+  finish("the end");
+
+  expect(await answer).toMatch(/^200 [^]*the end$/);
+});
+
+test("silent and slow connections are closed after five seconds", async () => {
+  const clock = manualSystemTimers();
+  const health = await listen();
+  const silent = await strangers(health.port, 1);
+  const slow = await strangers(health.port, 1, { says: "GET /hea" });
+  expect(await ask(health, "/healthz")).toBe("200 ok\n");
+
+  clock.advance(5000);
+
+  await Promise.all([silent.closed(1), slow.closed(1)]);
+});
+
+test("many requests in one connection cause the work of only one", async () => {
+  const health = await listen();
+  let asked = 0;
+  health.moreMetrics = () => Promise.resolve(`${(asked += 1)}`);
+  const socket = connect(health.port, "127.0.0.1");
+
+  socket.write("GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n".repeat(50));
+
+  expect(await text(socket)).toMatch(/^HTTP\/1\.1 200 /);
+  expect(asked).toBe(1);
 });

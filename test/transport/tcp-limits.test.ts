@@ -30,12 +30,25 @@ test.skipIf(process.platform !== "linux").each(["-n $(ulimit -n)", "-n 100", "-S
   },
 );
 
-test("a client of the TCP transport does not load koffi", () => {
+test("openFileLimit asks the shell on systems without /proc", () => {
+  const limit = run(
+    "-n 100",
+    `import { openFileLimit } from "./tcp-limits.js";
+     Object.defineProperty(process, "platform", { value: "darwin" });
+     console.log(openFileLimit());`,
+  );
+  expect(limit).toBe(100);
+});
+
+test("the TCP transport does not load koffi", () => {
   const loaded = run(
     "-n $(ulimit -n)",
     `import { createRequire } from "node:module";
-     import { TcpClientLink } from "./tcp.js";
+     import { TcpClientLink, TcpTransport } from "./tcp.js";
      new TcpClientLink();
+     const transport = new TcpTransport();
+     await transport.start({ address: "127.0.0.1:0" }, {});
+     await transport.close();
      const files = Object.keys(createRequire(process.cwd() + "/x.js").cache);
      console.log(JSON.stringify(files.filter((file) => file.includes("koffi"))));`,
   );

@@ -13,8 +13,6 @@ import {
   CLIENT_LIMITS,
   HANDSHAKE_TIMEOUT_MS,
   KEEP_ALIVE_MS,
-  MAX_ACCEPTED_PEERS,
-  MAX_PENDING_HANDSHAKES,
   PEER_LIMITS,
 } from "../../src/transport/tcp-limits.ts";
 import { MAX_DELAY_MS } from "../../src/transport/tcp-peer.ts";
@@ -456,36 +454,6 @@ describe("half-open connections", () => {
     await node.received.until((message) => message.type === "Heartbeat" && message.round === 7);
     expect(node.logger.warnings.items).toEqual([]);
   });
-
-  test("the number of connections without a completed handshake is limited", async () => {
-    const node = await TestNode.start("n1");
-    const peer = await join(node);
-    peer.sendMessage(heartbeat("n9/a", "n1/a", 1));
-    await node.received.until();
-    const waiting = Array.from({ length: MAX_PENDING_HANDSHAKES }, () => RawSocket.dial(node));
-    const last = RawSocket.dial(node);
-    await last.closed;
-    for (const socket of waiting) socket.sendJson(["identify", ...HELLO.slice(1, 4)]);
-    await Promise.all(waiting.map((socket) => socket.frames.until()));
-    peer.sendMessage(heartbeat("n9/a", "n1/a", 2));
-    await node.received.until((message) => message.type === "Heartbeat" && message.round === 2);
-    expect(node.logger.warnings.items).toEqual([expect.stringContaining("too many connections")]);
-  });
-});
-
-test("the oldest connection is closed if too many peers have connected", async () => {
-  const node = await TestNode.start("n1");
-  const joinAs = async (name: string): Promise<RawSocket> => {
-    const socket = RawSocket.dial(node);
-    socket.sendJson([...HELLO.slice(0, 5), name, `${name}/a`, ...IDENTITY.slice(2)]);
-    await socket.frames.until();
-    return socket;
-  };
-  const [first, second] = [await joinAs("first"), await joinAs("second")];
-  for (let count = 2; count <= MAX_ACCEPTED_PEERS; count += 1) await joinAs(`n${count}`);
-  await first.closed;
-  second.sendMessage(heartbeat("second/a", "n1/a"));
-  expect(await node.received.until()).toMatchObject({ from: "second/a" });
 });
 
 describe("clients", () => {

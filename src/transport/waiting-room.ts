@@ -1,0 +1,131 @@
+/**
+ * Limits the connections of a port whose other side has not shown yet who it is: their number, and the time for each of them.
+ *
+ * A full room never refuses a new connection, because strangers that reconnect at once would then keep everybody else out. It closes
+ * an old one instead. Connections form groups by their host and by whether they have made progress, and the largest group loses its
+ * oldest connection. So strangers displace each other. Even among strangers of its own host, a connection has the time in which
+ * they open about as many connections as the room holds.
+ */
+
+import type { Socket } from "node:net";
+import type { Clock, Timer } from "../interfaces/clock.ts";
+
+/**
+ * Number of connections that the operating system may hold until the server accepts them. Beyond it, attempts to connect are ignored,
+ * and repeated only after a second. The default of Node is 511.
+ */
+export const BACKLOG = 4096;
+
+/** Size up to which groups count as equally large. Otherwise strangers with many addresses would displace a client with two connections. */
+const SMALL_GROUP = 8;
+
+export interface WaitingRoomOptions {
+  readonly clock: Clock;
+  /** Maximum number of connections. */
+  readonly size: number;
+  /** Maximum time for each connection, in milliseconds. Data that arrives does not extend it. */
+  readonly timeoutMs: number;
+  /** Returns whether the connection has done more than to be silent or slow. */
+  readonly hasProgressed?: (socket: Socket) => boolean;
+  /** Called when a connection was closed because its time was over, or to make room. */
+  readonly onClosed?: (host: string, reason: "late" | "full") => void;
+}
+
+interface Guest {
+  readonly socket: Socket;
+  readonly host: string;
+  /** The addresses of both ends. A TLS socket has the same ones as its TCP socket. */
+  readonly key: string;
+  readonly timer: Timer;
+  hasProgressed: boolean;
+}
+
+export class WaitingRoom {
+  readonly #options: WaitingRoomOptions;
+  /** All connections by their key, the oldest first. */
+  readonly #guests = new Map<string, Guest>();
+  readonly #groups = new Map<string, Set<Guest>>();
+
+  constructor(options: WaitingRoomOptions) {
+    this.#options = options;
+  }
+
+  /** Adds a connection that was just accepted. It stays until it is closed or `release` is called. */
+  enter(socket: Socket): void {
+    const { clock, size, timeoutMs } = this.#options;
+    const host = socket.remoteAddress;
+    // The other side has already reset the connection.
+    if (host === undefined) return void socket.destroy();
+    const key = keyOf(socket);
+    const former = this.#guests.get(key);
+    if (former !== undefined) this.#remove(former).destroy();
+    if (this.#guests.size >= size) this.#makeRoom();
+    const timer = clock.setTimer(timeoutMs, () => this.#close(guest, "late"));
+    const guest: Guest = { socket, host, key, timer, hasProgressed: false };
+    this.#guests.set(key, guest);
+    this.#joinGroup(guest);
+    socket.once("close", () => this.#remove(guest));
+  }
+
+  /** Ends the limits for a connection. `socket` is the one that has entered, or the TLS socket on top of it. */
+  release(socket: Socket): void {
+    const guest = this.#guests.get(keyOf(socket));
+    if (guest !== undefined) this.#remove(guest);
+  }
+
+  /** Closes all connections in the room. */
+  clear(): void {
+    for (const guest of this.#guests.values()) this.#remove(guest).destroy();
+  }
+
+  #makeRoom(): void {
+    for (let guest = this.#nextToGo(); guest !== undefined; guest = this.#nextToGo()) {
+      if (guest.hasProgressed || this.#options.hasProgressed?.(guest.socket) !== true)
+        return this.#close(guest, "full");
+      this.#leaveGroup(guest);
+      guest.hasProgressed = true;
+      this.#joinGroup(guest);
+    }
+  }
+
+  #nextToGo(): Guest | undefined {
+    let largest: Set<Guest> | undefined;
+    for (const group of this.#groups.values())
+      if (group.size > (largest?.size ?? SMALL_GROUP)) largest = group;
+    const [oldest] = largest ?? this.#guests.values();
+    return oldest;
+  }
+
+  #close(guest: Guest, reason: "late" | "full"): void {
+    this.#remove(guest).destroy();
+    this.#options.onClosed?.(guest.host, reason);
+  }
+
+  /** Returns the socket of the guest. Idempotent. */
+  #remove(guest: Guest): Socket {
+    if (this.#guests.get(guest.key) === guest) this.#guests.delete(guest.key);
+    guest.timer.cancel();
+    this.#leaveGroup(guest);
+    return guest.socket;
+  }
+
+  #joinGroup(guest: Guest): void {
+    const name = groupOf(guest);
+    this.#groups.set(name, (this.#groups.get(name) ?? new Set<Guest>()).add(guest));
+  }
+
+  #leaveGroup(guest: Guest): void {
+    const name = groupOf(guest);
+    const group = this.#groups.get(name);
+    group?.delete(guest);
+    if (group?.size === 0) this.#groups.delete(name);
+  }
+}
+
+function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}
+
+function groupOf({ host, hasProgressed }: Guest): string {
+  return `${host} ${hasProgressed}`;
+}

@@ -1,0 +1,24 @@
+/** Tests that other programs on the machine cannot use up the connections of the page. */
+
+import { expect, onTestFinished, test } from "vitest";
+import { Dashboard } from "../../src/dashboard/server.ts";
+import { connectionLimits } from "../../src/transport/tcp-limits.ts";
+import { strangers } from "../support/strangers.ts";
+
+test.each([
+  ["say nothing", undefined],
+  ["lack the token", "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n"],
+])("connections that %s are limited, and do not disturb the page", async (_, says) => {
+  const page = await Dashboard.start({ endpoints: ["127.0.0.1:1"], allowsChanges: false, port: 0 });
+  onTestFinished(() => page.close());
+  const events = (await fetch(`${page.url}events`)).body?.getReader();
+  let isFollowing = true;
+  void events?.closed.catch(() => undefined).then(() => (isFollowing = false));
+  const port = Number(new URL(page.url).port);
+
+  const crowd = await strangers(port, connectionLimits().web + 20, { says, reconnects: true });
+  await crowd.closed(40);
+
+  expect((await fetch(page.url)).status).toBe(200);
+  expect(isFollowing).toBe(true);
+});
