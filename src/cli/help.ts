@@ -24,7 +24,7 @@ export const HELP = `quorate: a replicated key-value store, built on the Raft co
   quorate report     write a file for a bug report, without keys and values
   quorate backup     write the state of a cluster to a file
   quorate restore    create a new cluster from a backup
-  quorate recover    create a new cluster from the data that is left after a majority was lost
+  quorate recover    create a new cluster from the data that is left after a majority was lost, or from volume snapshots
 
   quorate help COMMAND     show all options of a command
   quorate --version        print the version
@@ -151,6 +151,7 @@ incomplete or damaged, nothing is written. The members and the clients of the ol
   --cluster-id ID           see "quorate help node"
 `,
   recover: `quorate recover DIR... --lost LIST [--cluster-id ID]
+quorate recover DIR... --copies [--cluster-id ID]
 
 Creates a new cluster if so many members are lost for good that the others can no longer elect a leader. Stop all members
 first. Writes that only lost members had are lost, too, even if they were acknowledged.
@@ -158,9 +159,13 @@ first. Writes that only lost members had are lost, too, even if they were acknow
 The member with the most recent data becomes the only member of the new cluster. Its old data stays in its folder, in
 "before-recovery". An interrupted command can be repeated. If a majority is left, nothing is changed.
 
+With --copies, the folders are older copies, for example from volume snapshots. One is enough, and they can be from different
+moments. All later writes are lost, but fencing tokens go on rising. Run the command once, on one machine.
+
   DIR                       data folder of a member that is left; all of them must be given. If the last part of its path is
                             not the id of the member, write ID=DIR
   --lost LIST               ids of the lost members: id,id,... They must never start with their old data again
+  --copies                  the folders are copies; no other member may start with its old data or with a copy of it
   --cluster-id ID           see "quorate help node"
 `,
   kv: `quorate kv get KEY                         print the value; exit code 1 if the key does not exist

@@ -1,4 +1,4 @@
-/** `quorate recover`: creates a new cluster from the data folders that are left after a majority was lost. */
+/** `quorate recover`: creates a new cluster from the data folders that are left after a majority was lost, or from older copies of them. */
 
 import { basename, resolve } from "node:path";
 import { membersOf } from "../core/membership.ts";
@@ -6,7 +6,7 @@ import { isRaftError, RaftError } from "../errors.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import { STORE_NAME } from "../kv/name.ts";
 import { idOf } from "../node/members.ts";
-import { foundFrom, mostRecent, stateAtEnd } from "../node/recovery.ts";
+import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/recovery.ts";
 import type { Survivor } from "../node/recovery.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { randomId, systemRandom } from "../util/random.ts";
@@ -18,8 +18,8 @@ import { print } from "./terminal.ts";
 export interface RecoverOptions {
   /** The members that are left. */
   readonly folders: readonly MemberFolder[];
-  /** Names of the lost members. */
-  readonly lost: readonly string[];
+  /** Names of the lost members, or `"all"` if the folders are only copies. */
+  readonly lost: readonly string[] | "all";
   readonly clusterId: string;
 }
 
@@ -37,26 +37,37 @@ interface OpenFolder extends Survivor, MemberFolder {
 export async function recover(args: readonly string[]): Promise<number> {
   const { values, positionals } = parse({
     args: [...args],
-    options: { lost: { type: "string" }, "cluster-id": { type: "string", default: "quorate" } },
+    options: {
+      lost: { type: "string" },
+      copies: { type: "boolean", default: false },
+      "cluster-id": { type: "string", default: "quorate" },
+    },
     allowPositionals: true,
   });
   if (positionals.length === 0)
     throw new UsageError("recover needs the data folders that are left");
   const folders = positionals.map(folderFrom);
-  const lost = required("lost", values.lost)
-    .split(",")
-    .map((name) => name.trim());
+  if (values.copies && values.lost !== undefined)
+    throw new UsageError("recover needs either --lost or --copies, not both");
+  const lost = values.copies
+    ? "all"
+    : required("lost", values.lost)
+        .split(",")
+        .map((name) => name.trim());
   const steps = recoverFolders({ folders, lost, clusterId: values["cluster-id"] });
   let step = await steps.next();
   while (step.done !== true) step = await steps.next();
   const { name, path } = step.value;
-  const others = [...lost, ...folders.map((each) => each.name)].filter((each) => each !== name);
+  const others =
+    lost === "all"
+      ? ["all other members"]
+      : [...lost, ...folders.map((each) => each.name)].filter((each) => each !== name);
   print(`${name} is the only member of a new cluster, with the data in ${path}.
 Its old data is in ${resolve(path, OLD_DATA)}. Delete it when you no longer need it.
 
 Next steps:
   1. Start ${name} with the same command as before.
-  2. Delete the old data of ${others.join(", ")} before you start any of them again.
+  2. Delete the old data of ${others.join(", ")} before you start any of them again. Do not run recover for them.
   3. Start them and add them: quorate members add ID=HOST:PORT ...`);
   return 0;
 }
@@ -82,7 +93,7 @@ export async function* recoverFolders({
   const opened: OpenFolder[] = [];
   try {
     for (const folder of folders) opened.push(await openFolder(folder, clusterId));
-    const source = mostRecent(opened, lost);
+    const source = lost === "all" ? mostRecentCopy(opened) : mostRecent(opened, lost);
     const { id, name, path, state, storage, storeId } = source;
     const members = state.configurations.flatMap(({ configuration }) => membersOf(configuration));
     const address = members.findLast((member) => member.id === id)?.address ?? "";

@@ -5,7 +5,7 @@
 
 import { RaftError } from "../errors.ts";
 import { ReadRequest } from "./operation.ts";
-import type { Operation } from "./operation.ts";
+import type { RequestOwner } from "./operation.ts";
 
 /** The reason for closing a connection whose node works. */
 export const CROWDED: RaftError = new RaftError(
@@ -14,11 +14,11 @@ export const CROWDED: RaftError = new RaftError(
 );
 
 /** Returns whether at least a tenth of the unanswered requests are such polls. With fewer, the others would be repeated too often. */
-export function hasAbandonedPolls(owners: readonly (Operation | "session")[]): boolean {
+export function hasAbandonedPolls(owners: readonly RequestOwner[]): boolean {
   return owners.filter(isAbandonedPoll).length >= owners.length / 10;
 }
 
-function isAbandonedPoll(owner: Operation | "session"): boolean {
-  if (owner === "session" || !owner.settled) return false;
+function isAbandonedPoll(owner: RequestOwner): boolean {
+  if (typeof owner === "string" || !owner.settled) return false;
   return owner.request instanceof ReadRequest && owner.request.isPoll;
 }

@@ -56,9 +56,9 @@ export class Calls {
     });
   }
 
-  /** Random id of the cluster that has answered last, or `""`. */
-  get clusterUid(): string {
-    return this.#cluster.uid;
+  /** Changes if another cluster replaces the former one, or if the cluster is rolled back. `""` until a cluster has answered. */
+  get timeline(): string {
+    return this.#cluster.timeline;
   }
 
   /** Whether any member has ever answered. If not, the addresses may be wrong. */
@@ -72,8 +72,8 @@ export class Calls {
   }
 
   /**
-   * Sends a command, which must not be changed afterwards. `rules` are those of the options. Rejects with `RAFT_LOST` if another cluster
-   * has replaced the one in `conditions`.
+   * Sends a command, which must not be changed afterwards. `rules` are those of the options. Rejects with `RAFT_LOST` if the timeline
+   * is no longer the one in `conditions`.
    */
   propose<Value>(
     command: Uint8Array,
@@ -100,14 +100,16 @@ export class Calls {
 
   /**
    * Sends a query that a member may answer as late as after `LONG_POLL_MS`. By default the call has no time limit, and moves from
-   * member to member until one answers. But if none has ever answered, it rejects after the `timeoutMs` of the client.
+   * member to member until one answers. But if none has ever answered, it rejects after the `timeoutMs` of the client. Rejects with
+   * `RAFT_LOST` instead of sending the query to another timeline than `timeline`.
    */
   poll<Value>(
     query: unknown,
     accept: Accept<Value>,
     { signal, timeoutMs = Infinity, consistency = "linearizable" }: ReadCallOptions,
+    timeline?: string,
   ): Promise<Value> {
-    const request = new ReadRequest(READ_TYPES[consistency], queryBytes(query), true);
+    const request = new ReadRequest(READ_TYPES[consistency], queryBytes(query), true, timeline);
     const send = (): Promise<Value> => this.#poll(request, accept, { signal, timeoutMs });
     // If the addresses are wrong, the caller would wait forever.
     if (timeoutMs === Infinity && !this.hasAnswered)

@@ -54,6 +54,7 @@ import type { RemoteStatus } from "./status.ts";
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
  *   client received an answer.
  * - `RAFT_WRONG_STATE_MACHINE`: the members run another state machine than the one in the option `stateMachine`.
+ * - `RAFT_ROLLED_BACK`: the cluster has lost writes that this client has seen.
  * - `RAFT_HANDSHAKE_REFUSED`, `RAFT_WRONG_CLUSTER` and others: every endpoint refuses this client permanently.
  *
  * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when
@@ -63,6 +64,10 @@ import type { RemoteStatus } from "./status.ts";
  * **Another cluster.** The client stays with the cluster that it has used first. It refuses a member of another cluster, for
  * example one that has lost its disk and started a new, empty cluster. If all data was deleted on purpose, the client accepts
  * the new cluster as soon as that has members at all former addresses; otherwise create a new client.
+ *
+ * **A cluster that was rolled back.** If the members are started from older copies of their data, and the client has seen a later
+ * state, its commands and reads reject with `RAFT_ROLLED_BACK` until a new cluster takes over. A local read only does so when the
+ * client has noticed the rollback; until then, it cannot tell such a member from one that lags.
  */
 export class RaftClient<Machine extends StateMachine = StateMachine> implements AsyncDisposable {
   readonly #calls: Calls;

@@ -12,7 +12,7 @@ import { onAbort } from "../util/abort.ts";
 import type { Clock, Deadline, Timer } from "../interfaces/clock.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { decodeResponses } from "./protocol.ts";
-import type { ClientResponse, ClusterInfo } from "./protocol.ts";
+import type { ClientResponse, ClusterInfo, TimelineInfo } from "./protocol.ts";
 import { bodyBytes, encodeRequests } from "./requests.ts";
 import type { RequestBody } from "./requests.ts";
 import { Ring } from "./ring.ts";
@@ -44,6 +44,8 @@ export interface ConnectionEvents<Owner> {
    * closed with this error.
    */
   onCluster(cluster: ClusterInfo): RaftError | undefined;
+  /** Notes how far the log of the node has got. */
+  onTimeline?(info: TimelineInfo): void;
   /**
    * Handles a response. An exception counts as an invalid frame: the request stays unanswered, and the connection is
    * closed.
@@ -162,9 +164,10 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     try {
       for (const response of decodeResponses(frame)) {
         if (response.type === "cluster") this.#introduce(response);
+        else if (response.type === "timeline") this.#events.onTimeline?.(response);
         else this.#deliver(response);
         if (this.ended) return;
-        isAnswer ||= response.type !== "cluster";
+        isAnswer ||= response.type === "done" || response.type === "failed";
       }
     } catch (cause) {
       this.close(new RaftError("RAFT_BAD_FRAME", messageOf(cause), { cause }));

@@ -20,18 +20,16 @@ import { statusFrom } from "./status.ts";
 import type { CallOptions, DispatcherSettings } from "./options.ts";
 import { LinkedQueue } from "./linked-queue.ts";
 import { isForAnyNode, isForStateMachine, isUnsettled, isUrgent, Operation } from "./operation.ts";
-import type { OperationRequest } from "./operation.ts";
+import type { OperationRequest, ReadRequest, RequestOwner } from "./operation.ts";
 import { memberAnswerFrom } from "./member-requests.ts";
-import type { ClientResponse, ClusterInfo, DoneResponse } from "./protocol.ts";
+import type { ClientResponse, ClusterInfo, DoneResponse, TimelineInfo } from "./protocol.ts";
 import { bodyBytes } from "./requests.ts";
 import type { RequestBody } from "./requests.ts";
 import { adviceOn, retryDelay } from "./retry-policy.ts";
 import { SessionManager } from "./session-manager.ts";
 import { sessionResultFrom } from "./session-result.ts";
 import type { RefusalReason } from "./session-result.ts";
-
-/** Receives the response to a request: a call, or the session when it is opened or closed. */
-type RequestOwner = Operation | "session";
+import { TimelineCheck } from "./timeline-check.ts";
 
 /**
  * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they
@@ -40,6 +38,15 @@ type RequestOwner = Operation | "session";
 const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
 
 const STATUS: RequestBody = { type: "status" };
+
+/**
+ * A command without an effect, because log entry 1 never opens a session. Its answer shows whether a node only lags. Unlike a read, it is
+ * refused at once by a node that does not lead.
+ */
+const PROBE: RequestBody = {
+  type: "propose",
+  command: { type: "close", sessionKey: 0n, sessionId: 1 },
+};
 
 export class Dispatcher implements ConnectionEvents<RequestOwner> {
   readonly #settings: DispatcherSettings;
@@ -54,6 +61,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #connection: ClientConnection<RequestOwner> | undefined;
   /** The reason why the node of the connection must not receive commands and queries. */
   #mismatch: RaftError | undefined;
+  /** The check of the last connection, and whether a probe is in flight for it. */
+  #check: TimelineCheck;
+  #isProbing = false;
   #dialing: Promise<void> | undefined;
   /** While this timer is running, the client neither sends requests nor connects. */
   #pause: Timer | undefined;
@@ -77,6 +87,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     // After a pause of this process, timers run before the client reads what has arrived meanwhile. So the check comes later.
     this.#deadlineTimer = new DeadlineTimer(clock, () => clock.defer(() => this.#rejectOverdue()));
     this.#sessions = new SessionManager(random);
+    this.#check = new TimelineCheck(cluster);
   }
 
   /**
@@ -125,13 +136,21 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#mismatch = wrongStateMachine(this.#endpoints.current, cluster, stateMachine);
     // A client without the option can still ask for the status, and change the members.
     if (this.#mismatch !== undefined && stateMachine !== undefined) return this.#mismatch;
-    return this.#endpoints.onCluster(cluster);
+    const refusal = this.#endpoints.onCluster(cluster);
+    if (refusal === undefined) this.#check.onCluster(cluster.clusterUid);
+    return refusal;
+  }
+
+  onTimeline(info: TimelineInfo): void {
+    this.#check.onTimeline(info);
   }
 
   onResponse(owner: RequestOwner, response: ClientResponse): void {
+    if (owner === "check") this.#isProbing = false;
     if (response.type === "failed") return this.#onFailed(owner, response.error);
     this.#endpoints.onDone();
     if (owner === "session") this.#onSession(response);
+    else if (owner === "check") this.#check.onCurrent();
     else this.#onDone(owner, response);
   }
 
@@ -194,6 +213,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       case "read":
       case "lease-read":
       case "local-read":
+        if (operation.request.type !== "local-read") this.#check.onCurrent();
+        if (this.#allowsRead(operation, operation.request)) this.#succeed(operation, index, value);
+        return;
       case "status":
         this.#succeed(operation, index, value);
         return;
@@ -236,10 +258,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   #onFailed(owner: RequestOwner, error: RaftError): void {
-    const advice = adviceOn(error.code, owner === "session" ? undefined : owner.request);
+    const advice = adviceOn(error.code, typeof owner === "string" ? undefined : owner.request);
     if (owner === "session") {
       this.#sessions.onNotOpened();
-    } else if (!owner.settled) {
+    } else if (isUnsettled(owner)) {
       if (error.outcome === "rejected") owner.refused(error);
       else owner.lost(error);
       if (advice === "give up") {
@@ -314,10 +336,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       }
       const body = this.#bodyFor(operation);
       if (body === undefined) {
-        const sessionKey = this.#sessions.open();
-        if (sessionKey === undefined) continue;
-        const command = { type: "open", sessionKey } as const;
-        outgoing.push({ owner: "session", body: { type: "propose", command } });
+        const first = operation.settled ? undefined : this.#requestBeforeWrites();
+        if (first !== undefined) outgoing.push(first);
         continue;
       }
       this.#waiting.delete(operation);
@@ -328,9 +348,21 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (outgoing.length > 0) this.#connection.send(outgoing);
   }
 
+  /** Returns the request for whose answer writes wait, unless it is in flight already. */
+  #requestBeforeWrites(): OutgoingRequest<RequestOwner> | undefined {
+    if (this.#check.isOpen) {
+      if (this.#isProbing) return undefined;
+      this.#isProbing = true;
+      return { owner: "check", body: PROBE };
+    }
+    const sessionKey = this.#sessions.open();
+    if (sessionKey === undefined) return undefined;
+    return { owner: "session", body: { type: "propose", command: { type: "open", sessionKey } } };
+  }
+
   /**
-   * Returns the request for an operation. Returns `undefined` if it cannot be sent now, because a write has no session
-   * yet or no room in it, or if it has just failed.
+   * Returns the request for an operation. Returns `undefined` if it has just failed, or if a write must wait for the check of
+   * the timeline, for a session or for room in it.
    */
   #bodyFor(operation: Operation): RequestBody | undefined {
     const { request } = operation;
@@ -338,18 +370,39 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       case "read":
       case "lease-read":
       case "local-read":
+        if (!this.#allowsRead(operation, request)) return undefined;
+        // With a wrong clock, the answer to a lease read can be out of date. It must not look like a rollback.
+        if (request.type === "lease-read" && this.#check.isOpen)
+          return { type: "read", query: request.query };
         return request;
       case "members":
         return operation.maybeApplied ? { ...request, query: request.repetition } : request;
       case "status":
       case "leader":
         return STATUS;
-      case "write":
-        if (request.isFor(this.#settings.cluster.uid))
-          return this.#bodyOfWrite(operation, request.command);
-        this.#fail(operation, "RAFT_LOST", "another cluster has replaced that of the lease");
+      case "write": {
+        const { rollback, timeline } = this.#settings.cluster;
+        if (rollback !== undefined) this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
+        else if (!request.isFor(timeline))
+          this.#fail(
+            operation,
+            "RAFT_LOST",
+            "the cluster of the lease was replaced or rolled back",
+          );
+        else if (!this.#check.isOpen) return this.#bodyOfWrite(operation, request.command);
         return undefined;
+      }
     }
+  }
+
+  /** Rejects a read that makes no sense in the current timeline. Polls go on after a rollback, so that watches and caches can reload. */
+  #allowsRead(operation: Operation, request: ReadRequest): boolean {
+    const { rollback, timeline } = this.#settings.cluster;
+    if (rollback !== undefined && !request.isPoll)
+      this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
+    else if ((request.timeline ?? timeline) !== timeline)
+      this.#fail(operation, "RAFT_LOST", "the cluster was replaced or rolled back");
+    return !operation.settled;
   }
 
   #bodyOfWrite(operation: Operation, payload: Uint8Array): RequestBody | undefined {
@@ -371,6 +424,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     const attempt = deadlineSignal(this.#clock, attemptTimeoutMs, this.#closing.signal);
     const address = this.#endpoints.current;
     this.#endpoints.onAttempt();
+    this.#check = new TimelineCheck(this.#settings.cluster);
+    this.#isProbing = false;
     try {
       await connection.open(link, address, attempt);
       // The connection may have ended in the meantime. `onLost` was called then.

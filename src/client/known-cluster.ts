@@ -1,9 +1,18 @@
 /** The cluster that a client uses, according to its nodes. All connections of the client share this knowledge. */
 
+import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import { MAX_ADDRESSES } from "./protocol.ts";
-import type { ClusterInfo } from "./protocol.ts";
+import type { ClusterInfo, Mark } from "./protocol.ts";
+
+/** The highest log index that a node has reported to the client, and the last mark up to there. */
+export interface Seen {
+  readonly uid: string;
+  readonly timeline: string;
+  readonly index: LogIndex;
+  readonly mark: Mark | undefined;
+}
 
 /** Returns an error if the node at `address` runs another state machine than the one in the options of the client. */
 export function wrongStateMachine(
@@ -32,6 +41,39 @@ export class KnownCluster {
   reachesMembers = false;
   /** Addresses according to earlier nodes, latest first: the last node may have been cut off from the others for long. */
   former: readonly string[] = [];
+  /**
+   * Identifies the log that the client follows, or is `""`. It changes if another cluster takes over, or if the cluster is rolled back.
+   * Log indexes, and so the ids of leases, have no meaning in another timeline.
+   */
+  timeline = "";
+  /** Explains that this cluster has lost something that the client has seen. Otherwise `undefined`. */
+  rollback: string | undefined;
+  #index: LogIndex = 0;
+  #mark: Mark | undefined;
+  #timelines = 0;
+
+  get seen(): Seen {
+    return { uid: this.uid, timeline: this.timeline, index: this.#index, mark: this.#mark };
+  }
+
+  /** Notes how far a node has got in a timeline. */
+  see(timeline: string, index: LogIndex, mark: Mark | undefined): void {
+    if (timeline !== this.timeline || index <= this.#index) return;
+    this.#index = index;
+    this.#mark = mark;
+  }
+
+  /** Notes that the log of the cluster is, or may be, another one than the client has seen. */
+  onOtherTimeline(isCertain: boolean): void {
+    if (isCertain) {
+      this.rollback ??=
+        `the cluster has lost writes that this client has seen (up to log index ${this.#index}), so fencing tokens can repeat. ` +
+        'Its members were probably started from older copies of their data: stop them and run "quorate recover --copies". ' +
+        "To use the cluster as it is, create a new client";
+    }
+    this.#timelines += 1;
+    this.#begin(`${this.uid}/${this.#timelines}`);
+  }
 
   /**
    * Notes the cluster of the node at `address`. Returns an error if the client has used another cluster before. It accepts the new
@@ -53,9 +95,19 @@ export class KnownCluster {
       .filter((member) => !addresses.includes(member))
       .slice(0, MAX_ADDRESSES);
     this.isUsed &&= clusterUid === this.uid;
+    if (clusterUid !== this.uid) {
+      this.rollback = undefined;
+      this.#begin(clusterUid);
+    }
     this.uid = clusterUid;
     this.members = addresses;
     this.reachesMembers ||= addresses.includes(address);
     return undefined;
+  }
+
+  #begin(timeline: string): void {
+    this.timeline = timeline;
+    this.#index = 0;
+    this.#mark = undefined;
   }
 }

@@ -38,8 +38,8 @@ export type OperationRequest =
   | { readonly type: "members"; readonly query: Uint8Array; readonly repetition: Uint8Array };
 
 export interface WriteConditions {
-  /** Id of the only cluster that may receive the command, or `""` if any may. */
-  readonly clusterUid?: string;
+  /** The only timeline (`KnownCluster.timeline`) that may receive the command, or `""` if any may. */
+  readonly timeline?: string;
   /** Whether the command overtakes all calls that wait in the client, and is accepted however many there are. */
   readonly isUrgent?: boolean;
 }
@@ -48,16 +48,16 @@ export class WriteRequest {
   readonly type = "write";
   readonly command: Uint8Array;
   readonly isUrgent: boolean;
-  readonly #clusterUid: string;
+  readonly #timeline: string;
 
   constructor(command: Uint8Array, conditions: WriteConditions) {
     this.command = command;
     this.isUrgent = conditions.isUrgent ?? false;
-    this.#clusterUid = conditions.clusterUid ?? "";
+    this.#timeline = conditions.timeline ?? "";
   }
 
-  isFor(clusterUid: string): boolean {
-    return this.#clusterUid === "" || this.#clusterUid === clusterUid;
+  isFor(timeline: string): boolean {
+    return this.#timeline === "" || this.#timeline === timeline;
   }
 }
 
@@ -66,11 +66,14 @@ export class ReadRequest {
   readonly query: Uint8Array;
   /** Whether the query is a long poll, which older nodes may not know. */
   readonly isPoll: boolean;
+  /** The only timeline in which the query makes sense, if any. */
+  readonly timeline: string | undefined;
 
-  constructor(type: ReadType, query: Uint8Array, isPoll: boolean) {
+  constructor(type: ReadType, query: Uint8Array, isPoll: boolean, timeline?: string) {
     this.type = type;
     this.query = query;
     this.isPoll = isPoll;
+    this.timeline = timeline;
   }
 }
 
@@ -185,9 +188,11 @@ export class Operation {
   }
 }
 
-/** The owner of a request can also be the session. */
-export function isUnsettled(owner: Operation | "session"): owner is Operation {
-  return owner !== "session" && !owner.settled;
+/** Receives the response to a request: a call, the session when it is opened or closed, or the check of the timeline. */
+export type RequestOwner = Operation | "session" | "check";
+
+export function isUnsettled(owner: RequestOwner): owner is Operation {
+  return owner instanceof Operation && !owner.settled;
 }
 
 /** Whether the request can have an effect. */

@@ -5,6 +5,7 @@
  *
  * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
  * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
+ * The node also says how far its log has got, at the start and before the responses that show more of it (`timeline-check.ts`).
  *
  * The two sides can have different builds. Later ones can add fields to what a node says about itself and about the cluster: a
  * client ignores those that it does not know.
@@ -18,7 +19,7 @@ import { ERROR_CODES, RaftError } from "../errors.ts";
 import type { LeaderHint, Outcome } from "../errors.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 7;
+export const PROTOCOL_VERSION: number = 8;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A single one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;
@@ -37,6 +38,9 @@ export const LONG_POLL_MS = 10_000;
 
 /** Maximum number of members whose addresses a node sends to its clients. */
 export const MAX_ADDRESSES = 32;
+
+/** Maximum number of marks that a node keeps and sends. */
+export const MAX_MARKS = 128;
 
 /** The response to a request that was executed. */
 export interface DoneResponse {
@@ -61,16 +65,33 @@ export interface ClusterInfo {
   readonly stateMachine?: string | undefined;
 }
 
+/** Identifies the command at a log index. */
+export interface Mark {
+  readonly index: LogIndex;
+  readonly hash: number;
+}
+
+/** The part of the log that a node has applied. It is not the response to any request. */
+export interface TimelineInfo {
+  readonly type: "timeline";
+  /** A log index that the node has applied. */
+  readonly index: LogIndex;
+  /** The marks up to this index that were not sent before on this connection. If there are `MAX_MARKS`, earlier ones may be missing. */
+  readonly marks: readonly Mark[];
+}
+
+/** An item in a frame of a node. */
+export type NodeItem = ClientResponse | ClusterInfo | TimelineInfo;
+
 const DONE = 0;
 const FAILED = 1;
 const CLUSTER = 2;
+const TIMELINE = 3;
 
 /**
  * Encodes responses in their order, in as few frames as the limits allow. Each frame is encoded when it is requested.
  */
-export function* encodeResponses(
-  responses: readonly (ClientResponse | ClusterInfo)[],
-): Generator<Uint8Array> {
+export function* encodeResponses(responses: readonly NodeItem[]): Generator<Uint8Array> {
   for (let first = 0; first < responses.length;) {
     const items = itemsOfFrame(responses, first);
     yield encode([PROTOCOL_VERSION, items]);
@@ -79,10 +100,7 @@ export function* encodeResponses(
 }
 
 /** Returns as many responses, from `first` on, as a frame can contain. This is not a part of the generator, where it would be slower. */
-function itemsOfFrame(
-  responses: readonly (ClientResponse | ClusterInfo)[],
-  first: number,
-): readonly unknown[] {
+function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly unknown[] {
   const items: unknown[] = [];
   let size = 0;
   for (const response of responses.slice(first, first + MAX_ITEMS_PER_FRAME)) {
@@ -95,7 +113,7 @@ function itemsOfFrame(
 }
 
 /** Decodes a frame of responses. Throws `RAFT_BAD_FRAME` if it is invalid. Bytes in values are views of the frame. */
-export function decodeResponses(frame: Uint8Array): readonly (ClientResponse | ClusterInfo)[] {
+export function decodeResponses(frame: Uint8Array): readonly NodeItem[] {
   return itemsOf(frame).map(responseFrom);
 }
 
@@ -127,7 +145,7 @@ function itemsOf(frame: Uint8Array): readonly unknown[] {
   return items;
 }
 
-function responseToArray(response: ClientResponse | ClusterInfo): readonly unknown[] {
+function responseToArray(response: NodeItem): readonly unknown[] {
   if (response.type === "cluster")
     return [
       CLUSTER,
@@ -135,6 +153,8 @@ function responseToArray(response: ClientResponse | ClusterInfo): readonly unkno
       response.addresses.slice(0, MAX_ADDRESSES),
       response.stateMachine,
     ];
+  if (response.type === "timeline")
+    return [TIMELINE, response.index, response.marks.map(({ index, hash }) => [index, hash])];
   if (response.type === "done") return [DONE, response.id, response.index, response.value];
   const { code, message, outcome, leader } = response.error;
   return [
@@ -147,9 +167,10 @@ function responseToArray(response: ClientResponse | ClusterInfo): readonly unkno
   ];
 }
 
-function responseFrom(value: unknown): ClientResponse | ClusterInfo {
+function responseFrom(value: unknown): NodeItem {
   const fields = arrayFrom(value);
   if (fields[0] === CLUSTER) return clusterFrom(fields);
+  if (fields[0] === TIMELINE) return timelineFrom(fields);
   const [type, number, third, fourth] = fields;
   const id = naturalFrom(number);
   if (type === DONE && fields.length === 4) {
@@ -169,6 +190,14 @@ function clusterFrom([, clusterUid, list, name]: readonly unknown[]): ClusterInf
   if (!isValid) throw badFrame("contains an invalid description of the cluster");
   const stateMachine = typeof name === "string" ? name : undefined;
   return { type: "cluster", clusterUid, addresses, stateMachine };
+}
+
+function timelineFrom([, index, list]: readonly unknown[]): TimelineInfo {
+  const marks = arrayFrom(list).map((mark) => {
+    const fields = arrayFrom(mark);
+    return { index: naturalFrom(fields[0]), hash: naturalFrom(fields[1]) };
+  });
+  return { type: "timeline", index: naturalFrom(index), marks };
 }
 
 function errorFrom([, , code, message, outcome, leader]: readonly unknown[]): RaftError {

@@ -26,9 +26,10 @@ import type { MemberHost } from "./member-calls.ts";
 import { memberAnswerToArray, memberRequestFrom } from "./member-requests.ts";
 import { PatientCommands } from "./patient-commands.ts";
 import { encodeResponses, LONG_POLL_MS } from "./protocol.ts";
-import type { ClientResponse, ClusterInfo } from "./protocol.ts";
+import type { ClientResponse, ClusterInfo, NodeItem } from "./protocol.ts";
 import { decodeRequests } from "./requests.ts";
 import type { ClientRequest, ReadType } from "./requests.ts";
+import type { Timeline } from "./timeline.ts";
 import { TrafficMeter } from "./traffic.ts";
 import type { Traffic } from "./traffic.ts";
 
@@ -73,6 +74,8 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
+  /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
+  readonly timeline?: Timeline | undefined;
 }
 
 const rules: Rules<keyof ClientServerOptions<unknown>> = {
@@ -83,6 +86,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   answerToPlain: anyFunction,
   canWait: anyFunction,
   maxOutstanding: integer(1),
+  timeline: hasMethods("marksAfter"),
 };
 
 const CONSISTENCY = {
@@ -165,7 +169,11 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   #refusedPolls: number[] = [];
   #refusalTimer: Timer | undefined;
   /** Responses that no frame contains yet. */
-  #responses: (ClientResponse | ClusterInfo)[] = [];
+  #responses: NodeItem[] = [];
+  /** Highest log index of a result or an answer. */
+  #index: LogIndex = 0;
+  /** The log index that the client was told last. It has received all marks up to there. */
+  #reportedIndex = -1;
   /** Unsent frames of earlier responses. */
   #frames: Iterator<Uint8Array> = encodeResponses([]);
   /** Whether the client must read what was sent before it receives more. */
@@ -255,6 +263,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     value: Value,
     toPlain: (value: Value) => unknown,
   ): ClientResponse {
+    if (index > this.#index) this.#index = index;
     try {
       return { type: "done", id, index, value: toPlain(value) };
     } catch (cause) {
@@ -411,9 +420,21 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     const next = this.#frames.next();
     if (next.done !== true) return next.value;
     if (this.#responses.length === 0) return undefined;
+    this.#reportTimeline();
     this.#frames = encodeResponses(this.#responses);
     this.#responses = [];
     return this.#nextFrame();
+  }
+
+  /** Puts the progress of the log before the waiting responses. The answer to a long poll can show more than its index says. */
+  #reportTimeline(): void {
+    const { timeline } = this.#options;
+    if (timeline === undefined) return;
+    const index = Math.max(this.#index, timeline.index);
+    if (index <= this.#reportedIndex) return;
+    const marks = timeline.marksAfter(this.#reportedIndex);
+    this.#responses.unshift({ type: "timeline", index, marks });
+    this.#reportedIndex = index;
   }
 }
 

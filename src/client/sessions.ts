@@ -40,6 +40,8 @@ import type { SessionReference, NumberedCommand } from "./session-command.ts";
 import type { Refused, SessionClosed, SessionOpened, SessionResult } from "./session-result.ts";
 import { MAX_WINDOW, newRecord, savedSessionsIn, SessionTable } from "./session-table.ts";
 import type { CachedResult, ResultCodec, SavedItem, Session } from "./session-table.ts";
+import { savedMarksIn, Timeline } from "./timeline.ts";
+import type { SavedMarks } from "./timeline.ts";
 
 /**
  * Options for `withSessions`. They are part of the replicated state machine: they must be the same on every member, so
@@ -94,13 +96,14 @@ const INVALID: Refused = Object.freeze({ type: "refused", reason: "invalid-comma
 
 /**
  * Adds client sessions to a state machine. `apply` then expects commands that were encoded by `encodeSessionCommand`. Queries
- * are passed on unchanged. Throws `RAFT_INVALID_OPTION`.
+ * are passed on unchanged. `timeline` follows the commands, and is saved with the sessions. Throws `RAFT_INVALID_OPTION`.
  */
 export function withSessions<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
   options: SessionOptions<Result> = {},
+  timeline: Timeline = new Timeline(),
 ): StateMachine<LoggedResult<Result>, Query, Answer> {
-  return new SessionMachine(machine, options);
+  return new SessionMachine(machine, options, timeline);
 }
 
 /** A plain command has the result of the state machine. All others have a `SessionResult`. */
@@ -132,8 +135,14 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly #isShared: boolean;
   #saved: Table<SavedItem<Result>>;
   #table: SessionTable<Result>;
+  readonly #timeline: Timeline;
+  #marks: SavedMarks;
 
-  constructor(machine: StateMachine<Result, Query, Answer>, options: SessionOptions<Result>) {
+  constructor(
+    machine: StateMachine<Result, Query, Answer>,
+    options: SessionOptions<Result>,
+    timeline: Timeline,
+  ) {
     throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
     checkOptions(options, {
       ...sessionRules,
@@ -157,6 +166,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#saved = savedSessionsIn(this.#tables, this.#codec);
     this.#table = new SessionTable(this.#codec, this.#saved);
     this.name = machine.name;
+    this.#timeline = timeline;
+    this.#marks = savedMarksIn(this.#tables);
     this.formatVersion = machine.formatVersion;
     this.durable = machine.durable && this.#withSessions(machine.durable);
   }
@@ -179,6 +190,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   apply(
     commands: readonly AppliedCommand[],
   ): readonly LoggedResult<Result>[] | Promise<readonly LoggedResult<Result>[]> {
+    this.#timeline.onCommands(commands, this.#marks);
     const fresh: AppliedCommand[] = [];
     const admitted = commands.map((command) => this.#admit(command, fresh));
     if (fresh.length === 0) return this.#answer(admitted, fresh, []);
@@ -216,16 +228,19 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
       const { first, rest } = splitSnapshots(chunks);
       const tables = memoryTables();
       const saved = savedSessionsIn(tables, this.#codec);
+      const marks = savedMarksIn(tables);
       await tables.restore(first);
       await this.#machine.restore(rest);
       this.#tables = tables;
       this.#saved = saved;
+      this.#marks = marks;
     }
     await this.#load();
   }
 
   async #load(): Promise<void> {
     this.#table = await SessionTable.load(this.#codec, this.#saved);
+    this.#timeline.load(this.#marks);
   }
 
   /** Returns the result of each command. `results` are those of the `fresh` commands, in the same order. */

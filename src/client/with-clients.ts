@@ -16,6 +16,7 @@ import type { SessionResult } from "./session-result.ts";
 import type { ResultCodec } from "./session-table.ts";
 import { sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
+import { Timeline } from "./timeline.ts";
 
 /** Options for `withClients`. The session options must be the same on every member; see `SessionOptions`. */
 export interface WithClientsOptions extends Omit<SessionOptions<unknown>, "results"> {
@@ -104,8 +105,10 @@ export function serving<Result, Query, Answer>(
   const resultToPlain = (result: Result): unknown => results.toPlain(result);
   const toPlain = (result: SessionResult<Result>): unknown =>
     sessionResultToArray(result, resultToPlain);
-  const server = { clock, parseQuery, isRead, toPlain, answerToPlain, canWait, maxOutstanding };
-  const machine = withSessions(stateMachine, { ...sessions, results });
+  const timeline = new Timeline();
+  const formats = { parseQuery, isRead, toPlain, answerToPlain };
+  const server = { ...formats, clock, canWait, maxOutstanding, timeline };
+  const machine = withSessions(stateMachine, { ...sessions, results }, timeline);
   return {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer>,

@@ -57,7 +57,8 @@ export interface ValueCodec<Value> {
 export interface Tables extends Pick<StateMachine, "snapshot" | "restore" | "durable"> {
   /**
    * Returns a table. Call it once for each table, before the node is started. The name consists of lower-case letters and
-   * hyphens. It must never change, because it is part of the data and of snapshots. `withClients` uses the name `sessions`.
+   * hyphens. It must never change, because it is part of the data and of snapshots. `withClients` uses the names `sessions` and
+   * `session-marks`.
    * Throws `RAFT_INVALID_OPTION`.
    */
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value>;

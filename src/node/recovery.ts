@@ -53,15 +53,26 @@ export function mostRecent<Each extends Survivor>(
   survivors: readonly Each[],
   lost: readonly string[],
 ): Each {
-  const best = survivors.reduce((former, each) =>
-    isUpToDate(lastOf(former), lastOf(each)) ? former : each,
-  );
-  for (const survivor of survivors) assertSameCluster(survivor, best);
+  const best = mostRecentCopy(survivors);
   const given = survivors.map(({ id }) => nameOf(id));
   if (survivors.some((candidate) => canWin(candidate, survivors))) {
-    throw refused(`a majority still exists: start ${given.join(", ")}, and replace other members`);
+    throw refused(
+      `a majority still exists: start ${given.join(", ")}, and replace other members. If the folders are older copies, use --copies instead of --lost`,
+    );
   }
   assertAllKnown(membersOfLast(best.state), given, lost);
+  return best;
+}
+
+/**
+ * Like `mostRecent`, for copies of any members, which can be from different moments. They may be a majority: it is no longer one that has
+ * all committed entries.
+ */
+export function mostRecentCopy<Each extends Survivor>(copies: readonly Each[]): Each {
+  const best = copies.reduce((former, each) =>
+    isUpToDate(lastOf(former), lastOf(each)) ? former : each,
+  );
+  for (const copy of copies) assertSameCluster(copy, best);
   return best;
 }
 

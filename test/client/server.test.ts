@@ -88,7 +88,7 @@ class World {
     await this.clock.settle();
     return this.connection.sent
       .flatMap(decodeResponses)
-      .filter((response) => response.type !== "cluster");
+      .filter((response) => response.type === "done" || response.type === "failed");
   }
 }
 

@@ -105,6 +105,15 @@ export class Member {
     await this.#host.kill();
   }
 
+  /** Calls `action` while its process is paused. Throws if this is the process of the test. */
+  async frozen(action: () => void): Promise<void> {
+    if (!(this.#host instanceof OwnProcess)) throw new Error(`${this.id} cannot be paused`);
+    this.#host.signal("SIGSTOP");
+    action();
+    this.#host.signal("SIGCONT");
+    await this.status();
+  }
+
   /** Ends the member after a test, whatever its state is. */
   async end(): Promise<void> {
     await (this.#host instanceof OwnProcess ? this.#host.kill() : this.#host.stop());
@@ -209,6 +218,10 @@ class OwnProcess implements Host {
   async stop(): Promise<void> {
     if (this.#child.connected) this.#child.disconnect();
     await this.exited;
+  }
+
+  signal(name: "SIGSTOP" | "SIGCONT"): void {
+    this.#child.kill(name);
   }
 
   async kill(): Promise<void> {

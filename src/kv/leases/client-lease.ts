@@ -13,8 +13,8 @@ export type NewLease = Omit<GrantLeaseCommand, "type" | "wallTime">;
 
 /** The calls for leases. They settle within their time limit, and soon after their signal has aborted. */
 export interface LeaseCalls {
-  /** Random id of the cluster that has answered last. */
-  readonly clusterUid: string;
+  /** Changes if the cluster is replaced or rolled back. */
+  readonly timeline: string;
   /** Whether any member has ever answered. */
   readonly hasAnswered: boolean;
   /** Returns the id of a new lease. */
@@ -56,10 +56,10 @@ export class ClientLease {
   readonly #clock: Clock;
   readonly #ttlMs: number;
   /**
-   * The cluster that has granted the lease. In another one, the same id can belong to another client, or the lease can lack locks, because
-   * the cluster was restored from a backup.
+   * The timeline in which the lease was granted. In another one, the same id can belong to another client, or the lease can lack locks,
+   * because the cluster was restored from a backup.
    */
-  readonly #clusterUid: string;
+  readonly #timeline: string;
   readonly #ending = new AbortController();
   /** When the last successful renewal was sent, in milliseconds of the clock. */
   #renewedAt: number;
@@ -76,7 +76,7 @@ export class ClientLease {
     this.#clock = clock;
     this.id = id;
     this.#ttlMs = ttlMs;
-    this.#clusterUid = calls.clusterUid;
+    this.#timeline = calls.timeline;
     this.#renewedAt = grantedAt;
     this.#renewAt = grantedAt + RENEWED_AFTER * ttlMs;
   }
@@ -85,7 +85,7 @@ export class ClientLease {
   isLost(): boolean {
     if (this.#ending.signal.aborted) return true;
     if (this.#isReplaced)
-      this.lose("another cluster has replaced the one that this client has used");
+      this.lose("the cluster that this client has used was replaced or rolled back");
     else if (this.#clock.now() < this.#renewedAt + LOST_AFTER * this.#ttlMs) return false;
     else this.lose("this process was blocked, or did not reach the cluster for too long");
     return true;
@@ -98,7 +98,7 @@ export class ClientLease {
   }
 
   get #isReplaced(): boolean {
-    return this.#calls.clusterUid !== this.#clusterUid;
+    return this.#calls.timeline !== this.#timeline;
   }
 
   /** Tells all users that the lease is lost. Does nothing if it was lost before. By default, the cluster has ended it. */
@@ -129,7 +129,7 @@ export class ClientLease {
   /**
    * Repeats a call until it succeeds, and returns its value. Returns `undefined` if the lease is lost. Never rejects. If the lease is lost
    * already, makes the call only once and does not wait for it: the members may still have the lease. The signal of the call aborts when
-   * the lease is lost. Makes no call if another cluster has replaced that of the lease, and no further one if `isWanted` returns false
+   * the lease is lost. Makes no call if the timeline has changed, and no further one if `isWanted` returns false
    * after a failure.
    */
   async insist<Value>(

@@ -162,7 +162,7 @@ export class FakeMembers {
 
 /** A client of the members, in a process of its own. */
 export class TestClient implements LeaseCalls, LockCalls, ElectionCalls, WorkerCalls {
-  readonly clusterUid = "uid";
+  readonly timeline = "uid";
   readonly hasAnswered = true;
   readonly clock: ProcessClock;
   readonly leases: ClientLeases;

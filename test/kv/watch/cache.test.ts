@@ -10,7 +10,7 @@ import { failure, outcome, setUp } from "../support/client.ts";
 /** Returns the state at a log index, which is also the value of the only key. */
 function stateAt(index: number): Step {
   const changes = [{ type: "put", key: "a", value: index, index } as const];
-  return { event: { type: "state", index, changes }, position: { index, clusterUid: "first" } };
+  return { event: { type: "state", index, changes }, position: { index, timeline: "" } };
 }
 
 test("a cache has the keys with its prefix, and follows them", async () => {
