@@ -104,7 +104,7 @@ test("a frame of responses is rejected if its version, size, number of items or 
     expectRefusal(() => decodeResponses(frameOf([wrong])));
   }
   for (const wrong of [
-    encode([8, [valid]]),
+    encode([7, [valid]]),
     encode(1),
     frameOf(),
     frameOf([]),

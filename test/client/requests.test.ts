@@ -102,7 +102,7 @@ test("a frame of requests is rejected if its version, size, number of items or c
   const status = { kind: 2, id: 1, body };
   expect(decodeRequests(rawFrame([status]))).toEqual([{ type: "status", id: 1 }]);
   for (const wrong of [
-    rawFrame([status], { version: 8 }),
+    rawFrame([status], { version: 7 }),
     rawFrame([]),
     rawFrame([status], { count: 2 }),
     rawFrame([status, status], { count: 1 }),

@@ -501,7 +501,7 @@ describe("writes that are sent again", () => {
     const [held] = cluster.held.splice(0);
     if (held === undefined) throw new Error("nothing is held");
     cluster.apply(held.command);
-    held.handler.completed(held.requestId, 3, {
+    held.handler.completed(held.requestId, cluster.index, {
       type: "applied",
       index: 3,
       result: { status: "great" },
@@ -521,7 +521,7 @@ test("a redirect in an invalid frame does not make the client leave the next nod
   const [first, second] = cluster.held.splice(0);
   cluster.leader = "n2";
   first?.handler.failed(first.requestId, rejection("RAFT_NOT_LEADER", "n1 leads no more"));
-  second?.handler.completed(second.requestId, 3, {
+  second?.handler.completed(second.requestId, cluster.index, {
     type: "applied",
     index: 3,
     result: { status: "great" },

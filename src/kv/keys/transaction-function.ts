@@ -37,6 +37,8 @@ export interface TransactionClient extends TransactionWrites {
 /** The calls that a transaction makes. */
 interface Store {
   readonly ids: JobIds;
+  /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
+  timeline(): string;
   get(
     key: string,
     options: CallOptions,
@@ -75,14 +77,21 @@ export async function runTransaction<Value>(
   };
   for (;;) {
     rest();
-    const attempt = new Attempt((key) => store.get(key, rest()), store.ids);
+    let timeline: string | undefined;
+    const attempt = new Attempt(async (key) => {
+      const read = await store.get(key, rest());
+      timeline ??= store.timeline();
+      return read;
+    }, store.ids);
     const result = (async () => run(attempt.tx))();
     const hasReturned = await result.then(
       () => true,
       () => false,
     );
     const transaction = attempt.end(hasReturned);
-    if (transaction === undefined || (await commit(store, transaction, rest()))) return result;
+    const isComparable = timeline === undefined || timeline === store.timeline();
+    if (isComparable && (transaction === undefined || (await commit(store, transaction, rest()))))
+      return result;
     const delayMs = retryDelay(conflicts, settings);
     conflicts += 1;
     await pause(clock, Math.min(delayMs, rest().timeoutMs), signal);

@@ -440,3 +440,21 @@ test.each([1, 2, 3])(
     for (const node of nodes) await clock.settle(node.stop());
   },
 );
+
+test("store rule 16: the function runs again if another cluster has taken over between its reads", async () => {
+  const { clock, cluster, client } = await setUpAccounts();
+  let runs = 0;
+
+  const found = client.transaction(async (tx) => {
+    const a = await tx.get("a");
+    runs += 1;
+    if (runs === 1) {
+      cluster.replace();
+      cluster.raiseFormat();
+      for (const key of ["c", "b", "a"]) write(cluster, { type: "put", key, value: 7 });
+    }
+    return [a, await tx.get("b")];
+  });
+
+  expect(await outcome(clock, found)).toEqual([7, 7]);
+});
