@@ -1,0 +1,41 @@
+// Compiles the sources into `dist`, unless they are the same as in the last build. npm runs this for `npm ci`, for each `npx quorate`
+// and before most scripts. It compares contents, because `tsc --build` misses a file that is replaced by an older one.
+
+import { spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+const PROJECTS = ["tsconfig.json", "src/dashboard/page"];
+const FOLDERS = ["src", "sim", "bench"];
+const PROGRAM = "dist/src/cli/main.js";
+const STAMP = "dist/build.sha256";
+
+/** Returns a hash of the names and contents of these files, and of the files in these folders that match `pattern`. */
+function hashOf(files, folders, pattern) {
+  const found = folders
+    .filter((folder) => existsSync(folder))
+    .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => join(folder, name)))
+    .filter((path) => pattern.test(path));
+  const hash = createHash("sha256");
+  for (const path of [...files, ...found.toSorted()])
+    if (existsSync(path)) hash.update(`\0${path}\0`).update(readFileSync(path));
+  return hash.digest("hex");
+}
+
+process.chdir(import.meta.dirname);
+const settings = ["build.mjs", "package.json", "package-lock.json", "tsconfig.json"];
+const sources = hashOf(settings, FOLDERS, /\.(?:ts|json)$/);
+const built = FOLDERS.map((folder) => join("dist", folder));
+const stamp = () => `${sources} ${hashOf([], built, /\.(?:js|ts)$/)}`;
+
+if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
+  rmSync(STAMP, { force: true });
+  for (const project of PROJECTS) {
+    const compiler = ["node_modules/typescript/bin/tsc", "--project", project];
+    const { status } = spawnSync(process.execPath, compiler, { stdio: "inherit" });
+    if (status !== 0) process.exit(status ?? 1);
+  }
+  chmodSync(PROGRAM, 0o755);
+  writeFileSync(STAMP, stamp());
+}

@@ -1,0 +1,42 @@
+/** Tests when `build.mjs` runs the compiler, in a small project whose compiler only copies a file. */
+
+import { spawnSync } from "node:child_process";
+import { cpSync, mkdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { expect, test } from "vitest";
+import { temporaryFolder } from "../cli/support.ts";
+
+const COMPILER = `
+  const fs = require("node:fs");
+  console.log("compiled");
+  fs.cpSync("src/main.ts", "dist/src/cli/main.js");
+  process.exitCode = fs.readFileSync("src/main.ts", "utf8") === "wrong" ? 2 : 0;`;
+
+test("a build compiles only if a source, a setting or a result has changed, or the last build has failed", async () => {
+  const folder = await temporaryFolder();
+  const program = join(folder, "dist/src/cli/main.js");
+  // Like a file that is put back from a copy, it seems older than each build.
+  const write = (name: string, text: string): void => {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), text);
+    utimesSync(join(folder, name), 0, 0);
+  };
+  const build = (): string => {
+    const { status, stdout } = spawnSync(process.execPath, [join(folder, "build.mjs")]);
+    if (status !== 0) return "failed";
+    return stdout.length > 0 ? `compiled ${readFileSync(program, "utf8")}` : "skipped";
+  };
+  cpSync(new URL("../../build.mjs", import.meta.url), join(folder, "build.mjs"));
+  write("node_modules/typescript/bin/tsc", COMPILER);
+
+  write("src/main.ts", "one");
+  expect([build(), build()]).toEqual(["compiled one", "skipped"]);
+  write("src/main.ts", "two");
+  expect(build()).toBe("compiled two");
+  write("tsconfig.json", "{}");
+  expect(build()).toBe("compiled two");
+  rmSync(program);
+  expect(build()).toBe("compiled two");
+  write("src/main.ts", "wrong");
+  expect([build(), build()]).toEqual(["failed", "failed"]);
+});
