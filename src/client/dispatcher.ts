@@ -461,14 +461,14 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#lastError = error;
     const needsLeader = this.#unsettled().some(({ request }) => !isForAnyNode(request));
     this.#endpoints.moveTo(error.leader, needsLeader);
-    if (this.#moves > 0) this.#wait();
+    if (this.#moves > 0) this.#wait(error.code === "RAFT_OVERLOADED");
     this.#moves += 1;
     this.#scheduleSending();
   }
 
-  #wait(): void {
+  #wait(isFull = false): void {
     this.#pause?.cancel();
-    this.#pause = this.#clock.setTimer(retryDelay(this.#waits, this.#settings), () => {
+    this.#pause = this.#clock.setTimer(retryDelay(this.#waits, this.#settings, isFull), () => {
       this.#pause = undefined;
       this.#sendWaiting();
     });

@@ -59,7 +59,7 @@ export interface ClientOptions {
   readonly retryBaseMs?: number | undefined;
   /**
    * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few
-   * such waits. Default 200.
+   * such waits. While a member has no room for the client, waits grow ten times as long. Default 200.
    */
   readonly retryMaxMs?: number | undefined;
   /** Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. */

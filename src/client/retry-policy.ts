@@ -40,6 +40,12 @@ const MEMBERS_ADVICE: typeof ADVICE = {
 /** An older node does not know the query of a long poll, but another node may. */
 const POLL_ADVICE: typeof ADVICE = { RAFT_INVALID_COMMAND: "move on" };
 
+/**
+ * Factor by which waits may grow longer while a member has no room for the client. Each attempt costs the member a handshake, and a few
+ * hundred refused clients would leave it no time for others.
+ */
+const FULL_FACTOR = 10;
+
 /** Returns how to react to an error with this code. Opening a session has no `request`. */
 export function adviceOn(code: RaftErrorCode, request: OperationRequest | undefined): Advice {
   return specialAdvice(request)[code] ?? ADVICE[code] ?? "move on";
@@ -53,10 +59,11 @@ function specialAdvice(request: OperationRequest | undefined): typeof ADVICE {
 /**
  * Returns the time to wait before a retry, in milliseconds. `waits` is the number of earlier waits since the last success.
  * The times grow exponentially and are partly random, so that clients which failed at the same time do not retry at the
- * same time.
+ * same time. `isFull` says that a member had no room for the client.
  */
-export function retryDelay(waits: number, settings: ClientSettings): number {
-  const { retryBaseMs, retryMaxMs, random } = settings;
+export function retryDelay(waits: number, settings: ClientSettings, isFull = false): number {
+  const { retryBaseMs, random } = settings;
+  const retryMaxMs = settings.retryMaxMs * (isFull ? FULL_FACTOR : 1);
   const longest = Math.min(retryMaxMs, retryBaseMs * 2 ** Math.min(waits, 30));
   return (longest * (1 + random())) / 2;
 }

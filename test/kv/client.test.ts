@@ -322,6 +322,15 @@ describe("addresses that cannot be reached", () => {
     expect(error.message).toContain("n2:1: no room for more clients");
   });
 
+  test("a client for which a node has no room tries less and less often", async () => {
+    const { clock, cluster, client } = setUp({ endpoints: ["n1:1"] });
+    cluster.refusing.set("n1", new RaftError("RAFT_OVERLOADED", "no room for more clients"));
+
+    await failure(clock, client.get("k", { timeoutMs: 10_000 }));
+
+    expect(cluster.dialled.length).toBeLessThan(20);
+  });
+
   test("a node that closes each connection without an answer is avoided and named in the timeout error", async () => {
     const { clock, cluster, client } = setUp();
     cluster.closing.add("n3");
