@@ -8,7 +8,11 @@ import type { TestSpecification } from "vitest/node";
 /** `npm test` builds the package first. All other commands run the sources, so that they never test an old build. */
 const isBuilt = process.env["npm_lifecycle_event"] === "test";
 
-const isUpgrade = process.env["npm_lifecycle_event"] === "test:upgrade";
+/** Tests that only a script of their own runs, because they build another commit or install packages. */
+const SEPARATE = {
+  "test:upgrade": "test/acceptance/upgrade.test.ts",
+  "check:setups": "test/setups/installed.test.ts",
+};
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */
 const builtModules: Plugin = {
@@ -40,8 +44,9 @@ export default defineConfig({
   test: {
     include: ["test/**/*.test.ts"],
     sequence: { sequencer: LongestFirst },
-    // It builds another commit first.
-    exclude: isUpgrade ? [] : ["test/acceptance/upgrade.test.ts"],
+    exclude: Object.entries(SEPARATE)
+      .filter(([script]) => script !== process.env["npm_lifecycle_event"])
+      .map(([, file]) => file),
     testTimeout: 60_000,
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,
@@ -49,8 +54,6 @@ export default defineConfig({
     isolate: false,
     // Two more than processors, because many tests wait for disks and for other processes.
     maxWorkers: availableParallelism() + 2,
-    // Imports CommonJS packages in the same way as Node.
-    deps: { interopDefault: false },
     server: { deps: { external: [/\/dist\/(?:src|sim|bench)\//] } },
   },
 });

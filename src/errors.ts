@@ -44,6 +44,7 @@ export const ERROR_CODES = [
   "RAFT_COMPACTED",
   "RAFT_ADDRESS_IN_USE",
   "RAFT_INSECURE",
+  "RAFT_UNSUPPORTED",
   "RAFT_HANDSHAKE_REFUSED",
   "RAFT_CONNECTION_LOST",
   "RAFT_BAD_FRAME",
@@ -118,5 +119,21 @@ export function messageOf(error: unknown): string {
 /** Converts the error of a storage to a `RaftError`. `what` says what has failed. */
 export function storageFailure(cause: unknown, what: string): RaftError {
   if (isRaftError(cause)) return cause;
-  return new RaftError("RAFT_STORAGE_FAILED", `${what}: ${messageOf(cause)}`, { cause });
+  const text = `${what}: ${messageOf(cause)}`;
+  if (cause instanceof Error && "code" in cause && cause.code === "ERR_ACCESS_DENIED")
+    return new RaftError("RAFT_UNSUPPORTED", `${text}. ${PERMISSION_ADVICE}`, { cause });
+  return new RaftError("RAFT_STORAGE_FAILED", text, { cause });
 }
+
+/** Returns the error for a package with native code that cannot be loaded. */
+export function cannotLoad(name: string, cause: unknown): RaftError {
+  const advice = "permission" in process ? PERMISSION_ADVICE : BUNDLE_ADVICE;
+  const text = `cannot load the package ${name}, which a member needs for its data folder. ${advice}`;
+  return new RaftError("RAFT_UNSUPPORTED", text, { cause });
+}
+
+const PERMISSION_ADVICE =
+  "Start the process without --permission: a data folder needs native addons and fsync, and Node's permission model has no option that allows fsync";
+
+const BUNDLE_ADVICE =
+  "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this machine, with its optional dependencies";

@@ -2,6 +2,7 @@
 
 import { runApplication } from "../cluster/run.ts";
 import { createHash } from "node:crypto";
+import { RaftError } from "../../src/errors.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/util/check-options.ts";
 import { generate } from "../schedule/generate.ts";
@@ -53,7 +54,8 @@ import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from
  * seed is run twice.
  *
  * Rejects with a `SimulationError` at the first violation, after searching for a shorter run with the same violation. Rejects
- * with `RAFT_INVALID_OPTION` if an option is missing, unknown, of the wrong type or out of range.
+ * with `RAFT_INVALID_OPTION` if an option is missing, unknown, of the wrong type or out of range, and with
+ * `RAFT_UNSUPPORTED` in Bun and Deno.
  */
 export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
@@ -75,6 +77,12 @@ export async function simulate<Model = undefined>(
   options: SimulateJobsOptions<Model>,
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
+  // They run promises at other moments, so the checks would report violations that do not exist.
+  if ("bun" in process.versions || "deno" in process.versions)
+    throw new RaftError(
+      "RAFT_UNSUPPORTED",
+      "simulate does not work in Bun or Deno: run this test with Node",
+    );
   // The types of the machine and the model are irrelevant from here on.
   const own = options as CustomOptions;
   const settings = settingsOf(own, process.env["QUORATE_SEED"]);

@@ -7,6 +7,7 @@
  * process is paused or busy.
  */
 
+import { MessageChannel } from "node:worker_threads";
 import { RollingHash } from "../util/rolling-hash.ts";
 import { wallClockMs } from "./wall-clock.ts";
 
@@ -70,7 +71,7 @@ export class Scheduler {
   #isStopped = false;
 
   /** `enter` must call `begin` from outside of any promise, because only there can all promises be run. */
-  constructor(hooks: SchedulerHooks, enter: (begin: () => void) => void = setImmediate) {
+  constructor(hooks: SchedulerHooks, enter: (begin: () => void) => void = inNextTurn) {
     this.#hooks = hooks;
     this.#enter = enter;
   }
@@ -237,5 +238,15 @@ const runPromises = Reflect.get(process, "_tickCallback") as (() => void) | unde
 
 /** Resolves in the next turn of Node's event loop. */
 export function nextImmediate(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+  return new Promise((resolve) => inNextTurn(resolve));
+}
+
+/** Like `setImmediate`, which the fake timers of test runners replace, even in the module `node:timers`. */
+function inNextTurn(callback: () => void): void {
+  const { port1, port2 } = new MessageChannel();
+  port1.once("message", () => {
+    port1.close();
+    callback();
+  });
+  port2.postMessage(0, []);
 }

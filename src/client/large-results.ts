@@ -7,7 +7,7 @@
  * the log, and not on when sessions end or how a member groups commands into batches.
  */
 
-import sortedBTree from "sorted-btree";
+import { SortedMap } from "../util/sorted-map.ts";
 import type { LogIndex } from "../core/types.ts";
 
 /**
@@ -25,11 +25,9 @@ export interface LargeResult<Result> {
   readonly result: Result;
 }
 
-type ByIndex<Result> = InstanceType<typeof sortedBTree.default<LogIndex, LargeResult<Result>>>;
-
 export class LargeResults<Result> {
   /** Results by the log index of their command, in ascending order. */
-  readonly #kept: ByIndex<Result> = new sortedBTree.default();
+  readonly #kept: SortedMap<LogIndex, LargeResult<Result>> = new SortedMap();
   readonly #onForget: (index: LogIndex) => void;
   #totalBytes: number;
 

@@ -1,13 +1,13 @@
 /** A sorted map in memory. A copy takes constant time, because it shares all parts that do not change later. */
 
-import sortedBTree from "sorted-btree";
 import type { KeyRange } from "../interfaces/tables.ts";
+import { SortedMap } from "../util/sorted-map.ts";
 import { compareText } from "../util/text.ts";
 
-export type Layer<Value> = InstanceType<typeof sortedBTree.default<string, Value>>;
+export type Layer<Value> = SortedMap<string, Value>;
 
 export function newLayer<Value>(): Layer<Value> {
-  return new sortedBTree.default<string, Value>(undefined, compareText);
+  return new SortedMap<string, Value>(undefined, compareText);
 }
 
 /** Iterates over a range. The layer must not change in the meantime. */

@@ -2,8 +2,8 @@
 
 import { realpath } from "node:fs/promises";
 import { resolve } from "node:path";
-import { Level } from "level";
-import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { Level } from "level";
+import { cannotLoad, isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
 import { lockFolder } from "../util/folder-lock.ts";
 import { createFolder } from "../util/folders.ts";
 import { checkDatabaseFiles } from "./level-files.ts";
@@ -22,7 +22,7 @@ export interface Opened {
 
 /**
  * Opens the database in the folder `path`, which is created if necessary. `prepare` is called when the folder is locked. Rejects with
- * `RAFT_LOCKED`, `RAFT_CORRUPT` or `RAFT_STORAGE_FAILED`.
+ * `RAFT_LOCKED`, `RAFT_CORRUPT`, `RAFT_STORAGE_FAILED` or `RAFT_UNSUPPORTED`.
  */
 export async function openLevel(
   path: string,
@@ -34,9 +34,13 @@ export async function openLevel(
     await createFolder(resolve(path));
     unlock = lockFolder(path);
     if (unlock === undefined) throw locked(path);
+    // A static import would already fail when a bundle is loaded, without an explanation.
+    const level = await import("level").catch((cause: unknown) => {
+      throw cannotLoad("level", cause);
+    });
     await prepare();
     // LevelDB takes a lock of its own, which excludes older versions. Within one process it compares only the names.
-    const database = new Level(await realpath(path), options) as Database;
+    const database = new level.Level(await realpath(path), options) as Database;
     await database.open();
     return { database, unlock };
   } catch (error) {
@@ -71,11 +75,7 @@ function openFailure(error: unknown, path: string): RaftError {
         { cause },
       );
     default:
-      return new RaftError(
-        "RAFT_STORAGE_FAILED",
-        `cannot open the database in ${path}: ${messageOf(cause)}`,
-        { cause },
-      );
+      return storageFailure(cause, `cannot open the database in ${path}`);
   }
 }
 

@@ -9,7 +9,6 @@
 
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { systemClock } from "../interfaces/clock.ts";
 import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
 import { casesOf } from "./conformance.ts";
 import type { ConformanceCase, Tests } from "./conformance.ts";
@@ -251,8 +250,8 @@ export class History {
 
 /** Waits, so that a machine that reads the clock of the system gets another time. */
 function waitOneMillisecond(): void {
-  const endMs = systemClock.now() + 1;
-  while (systemClock.now() <= endMs);
+  // A loop that watches the clock would never end under the fake timers of a test runner.
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1);
 }
 
 /** Applies the commands one by one and returns their results. */

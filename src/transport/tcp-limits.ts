@@ -69,7 +69,7 @@ export function connectionLimits(): ConnectionLimits {
  * Returns how many files and sockets this process may have open at once, or `Infinity` if that is unknown. `process.report` has this
  * number, too, but not in Deno, and by default it blocks the process for DNS lookups of all open sockets.
  */
-export function openFileLimit(): number {
+function openFileLimit(): number {
   try {
     const limit =
       process.platform === "linux"

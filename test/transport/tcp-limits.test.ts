@@ -17,25 +17,25 @@ function run(ulimit: string, module: string): unknown {
 }
 
 test.skipIf(process.platform !== "linux").each(["-n $(ulimit -n)", "-n 100", "-S -n 100"])(
-  "openFileLimit returns the limit that Linux shows in /proc/self/limits: ulimit %s",
+  "the limit for open files is the one that Linux shows in /proc/self/limits: ulimit %s",
   (ulimit) => {
     const [limit, shown] = run(
       ulimit,
       `import { readFileSync } from "node:fs";
-       import { openFileLimit } from "./tcp-limits.js";
+       import { connectionLimits } from "./tcp-limits.js";
        const [, shown] = /^Max open files +(\\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"));
-       console.log(JSON.stringify([openFileLimit(), Number(shown)]));`,
+       console.log(JSON.stringify([connectionLimits().files, Number(shown)]));`,
     ) as [number, number];
     expect(limit).toBe(shown);
   },
 );
 
-test("openFileLimit asks the shell on systems without /proc", () => {
+test("the limit for open files comes from the shell on systems without /proc", () => {
   const limit = run(
     "-n 100",
-    `import { openFileLimit } from "./tcp-limits.js";
+    `import { connectionLimits } from "./tcp-limits.js";
      Object.defineProperty(process, "platform", { value: "darwin" });
-     console.log(openFileLimit());`,
+     console.log(connectionLimits().files);`,
   );
   expect(limit).toBe(100);
 });

@@ -153,7 +153,8 @@ function endOfData(bytes: Uint8Array): number {
   let end = bytes.length;
   while (end > 0) {
     const start = Math.max(0, end - ZEROS.length);
-    if (ZEROS.compare(bytes, start, end, 0, end - start) !== 0) break;
+    // Not `compare` with ranges, which Deno 2.9 refuses.
+    if (!ZEROS.subarray(0, end - start).equals(bytes.subarray(start, end))) break;
     end = start;
   }
   return end;

@@ -1,0 +1,21 @@
+// Simulates a state machine and the handler of a queue.
+
+import { jsonCommand, jsonState } from "quorate";
+import { simulate } from "quorate/sim";
+
+/** Returns the hashes of both simulations. */
+export async function simulation() {
+  const options = { runs: 1, seed: 4, atEnd: () => undefined };
+  const machine = await simulate({
+    ...options,
+    machine: () =>
+      jsonState({ initial: { total: 0 }, apply: (state, add) => (state.total += add) }),
+    workload: ({ propose }) => propose(jsonCommand(1)),
+  });
+  const jobs = await simulate({
+    ...options,
+    jobs: { mail: async (_, tx) => tx.increment("sent") },
+    workload: ({ store }) => store.queue("mail").enqueue({}),
+  });
+  return `${machine.hash} ${jobs.hash}`;
+}
