@@ -5,6 +5,7 @@
  * - the random numbers for election timeouts, because time stands still
  * - the absolute sequence numbers of writes, because the core only compares them
  * - heartbeat rounds and leases, because there are no reads
+ * - the progress by which a leader judges its health, because it is never checked
  * - which leader a cluster time is from, because all of them are 0
  * - the names of the servers, because their behaviour does not depend on names (`Naming`)
  */
@@ -23,9 +24,12 @@ const LEFT_OUT = {
   now: 0,
   random: 0,
   electionDeadline: 0,
+  elections: 0,
   leaderContact: 0,
   lastLeader: 0,
   leaderTime: 0,
+  resignation: 0,
+  isReceiving: 0,
   forwarding: 0,
   // Empty between turns.
   outbox: 0,
@@ -60,7 +64,10 @@ export function fingerprintOf(
 }
 
 export function fingerprintOfMessage(message: Message, naming: Naming): string {
-  return renamedJson(naming, "round" in message ? { ...message, round: 0 } : message);
+  return renamedJson(
+    naming,
+    "round" in message ? { ...message, round: 0, lastApplied: 0 } : message,
+  );
 }
 
 function durabilityOf(
@@ -95,6 +102,8 @@ function leadershipOf(
     ...each,
     active: options.checkQuorum && active,
     sentAt: 0,
+    sentCommit: 0,
+    health: 0,
     heardAt: 0,
     round: 0,
     timedHeartbeat: 0,
@@ -106,6 +115,8 @@ function leadershipOf(
     catchUp: needsCatchUp && catchUp && { ...catchUp, heard: listOf(catchUp.heard, naming) },
     round: 0,
     newsDeadline: 0,
+    checkedApplied: 0,
+    idleApplyChecks: 0,
     hasAskedSuccessor: false,
     peers,
   };

@@ -186,13 +186,20 @@ function remarksOn(status: RemoteStatus, isLed: boolean): readonly string[] {
   if (!isLed)
     return ["", `No member leads, according to ${id}. Start members until a majority is running.`];
   const silent = known.filter(
-    ({ entriesBehind, lastHeardMs = Infinity }) =>
-      entriesBehind !== undefined && lastHeardMs > SILENT_MS,
+    ({ entriesBehind, stalled, lastHeardMs = Infinity }) =>
+      !stalled && entriesBehind !== undefined && lastHeardMs > SILENT_MS,
   );
   return [
     ...(waitingFor === undefined
       ? []
       : ["", `A change is in progress: ${waitingFor}`, "To cancel it: quorate members cancel"]),
+    ...known
+      .filter(({ stalled }) => stalled)
+      .flatMap((member) => [
+        "",
+        `${member.id} responds, but stores no entries. Check whether its disk hangs, and whether the network`,
+        `between ${id} and ${member.id} loses large packets (MTU).`,
+      ]),
     ...silent.flatMap((member) => [
       "",
       `${member.id} does not respond. Start it again with its data. If the data is lost, start it with an empty folder, and then:`,

@@ -131,6 +131,7 @@ export function membersToArray(members: readonly MemberStatus[]): readonly unkno
     member.entriesBehind ?? null,
     // The time of a simulated clock can be a fraction.
     member.lastHeardMs === undefined ? null : Math.round(member.lastHeardMs),
+    member.stalled,
   ]);
 }
 
@@ -141,7 +142,7 @@ export function membersFrom(value: unknown): readonly MemberStatus[] {
 
 function memberFrom(value: unknown): MemberStatus {
   const fields = arrayFrom(value);
-  const [id, storeId, address, learner, entriesBehind, lastHeardMs] = fields;
+  const [id, storeId, address, learner, entriesBehind, lastHeardMs, stalled] = fields;
   const isValid =
     typeof id === "string" &&
     typeof storeId === "string" &&
@@ -155,6 +156,7 @@ function memberFrom(value: unknown): MemberStatus {
     learner,
     entriesBehind: optionalNaturalFrom(entriesBehind),
     lastHeardMs: optionalNaturalFrom(lastHeardMs),
+    stalled: stalled === true,
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { assert } from "./assert.ts";
 import { sizeOf, tailEntries, termAt } from "./log.ts";
+import type { Progress } from "./progress.ts";
 import { quorumValue } from "./quorum.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
@@ -35,6 +36,18 @@ export function commitOwnTerm(state: RaftState): void {
   refund(state, leadership, index);
   advanceCommit(state, index);
   leadership.newsDeadline = state.now + NEWS_DELAY_MS;
+}
+
+/** Returns the commit index for a follower that adopts it without checking its log: it has all entries up to there. */
+export function commitFor(state: RaftState, { matchIndex }: Progress): LogIndex {
+  return Math.min(matchIndex, state.commitIndex);
+}
+
+/** Makes the leader tell a follower at once about a commit that was sent to the others before this one had the entries. */
+export function notifyLateFollower(state: RaftState, progress: Progress): void {
+  const { leadership, commitIndex, log } = state;
+  if (leadership?.newsDeadline !== Infinity || log.lastIndex > commitIndex) return;
+  if (progress.sentCommit < commitFor(state, progress)) leadership.newsDeadline = state.now;
 }
 
 /** No longer counts the commands up to `upTo` against `maxUncommittedBytes`. */

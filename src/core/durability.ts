@@ -154,10 +154,9 @@ export function isTermDurable({ durability }: Readonly<RaftState>): boolean {
   return durability.durable >= durability.voteWrite;
 }
 
-/** Whether the oldest write has been in flight for an election timeout or longer. */
-export function isDiskStuck(state: RaftState): boolean {
-  const oldest = state.durability.inFlight[0];
-  return oldest !== undefined && state.now - oldest.issuedAt >= state.options.electionTimeoutMs;
+/** Returns the time for which the oldest write has been in flight, in milliseconds; 0 without a write. */
+export function oldestWriteMs({ durability, now }: RaftState): number {
+  return now - (durability.inFlight[0]?.issuedAt ?? now);
 }
 
 /**

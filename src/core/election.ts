@@ -4,7 +4,7 @@
  */
 
 import { assert } from "./assert.ts";
-import { isDiskStuck, isTermDurable, send, sendAfterVote, setTermAndVote } from "./durability.ts";
+import { isTermDurable, oldestWriteMs, send, sendAfterVote, setTermAndVote } from "./durability.ts";
 import { append, isUpToDate, lastEntryId } from "./log.ts";
 import { configurationsSince, has, isElectable, isVoter, membersOf } from "./membership.ts";
 import type { PreVote, PreVoteResponse, RequestVote, RequestVoteResponse } from "./message.ts";
@@ -83,7 +83,7 @@ export function mayCampaign(state: RaftState): boolean {
   return (
     isElectable(configurations, commitIndex, options.id) &&
     snapshot.lastIncluded.index <= log.durableIndex &&
-    !isDiskStuck(state)
+    oldestWriteMs(state) < options.electionTimeoutMs
   );
 }
 
@@ -136,6 +136,7 @@ export function onRequestVote(state: RaftState, message: RequestVote): void {
     (isFree || state.votedFor === message.from) &&
     isUpToDate(message.lastLog, lastEntryId(state.log));
   if (voteGranted) {
+    if (isFree) state.elections += 1;
     becomeFollower(state, state.currentTerm);
     setTermAndVote(state, state.currentTerm, message.from);
     armElectionTimer(state);

@@ -1,15 +1,15 @@
-/** Heartbeats (section 5.2), and the check that the leader still reaches a majority (CheckQuorum, thesis 6.2). */
+/** Heartbeats (section 5.2), and the other timers of a leader. */
 
 import { assert } from "./assert.ts";
 import { clusterTimeNow } from "./cluster-time.ts";
-import { advanceCommit, NEWS_DELAY_MS } from "./commit.ts";
-import { isDiskStuck, send, sendAfterVote } from "./durability.ts";
+import { advanceCommit, commitFor } from "./commit.ts";
+import { send, sendAfterVote } from "./durability.ts";
+import { checkHealth, isBusy } from "./health.ts";
 import type { Heartbeat, HeartbeatResponse } from "./message.ts";
 import type { Progress } from "./progress.ts";
-import { hasQuorum } from "./quorum.ts";
 import { probeForLostAppends } from "./replication.ts";
-import { becomeFollower, followLeader } from "./role.ts";
-import { configurationOf, headerTo } from "./state.ts";
+import { followLeader } from "./role.ts";
+import { headerTo } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
 import { giveUpTransfer } from "./transfer.ts";
 import type { LogIndex } from "./types.ts";
@@ -26,21 +26,20 @@ export function onLeaderTick(state: RaftState, leadership: Leadership): void {
   if (now >= (leadership.transfer?.deadline ?? Infinity)) giveUpTransfer(state, leadership);
   if (now >= leadership.heartbeatDeadline || hasNews(state, leadership))
     leadership.roundWanted = true;
-  if (now >= leadership.quorumCheckDeadline) checkQuorum(state, leadership);
+  if (now >= leadership.quorumCheckDeadline) checkHealth(state, leadership);
 }
 
 /**
- * Whether it is time to notify a follower of the last commit, because it has received no append since. Followers that lack committed
- * entries do not count: they may be down, and could not apply these entries. While later entries are not committed, no follower is notified:
- * their commit will be news as well. So there are no additional heartbeats under a steady load.
+ * Whether it is time to tell a follower that entries which it has stored are committed, because no append has done so. While later
+ * entries are not committed, no follower is notified: their commit will be news as well. So there are no additional heartbeats
+ * under a steady load.
  */
-function hasNews({ now, commitIndex, log }: RaftState, leadership: Leadership): boolean {
-  if (now < leadership.newsDeadline) return false;
-  const committedAt = leadership.newsDeadline - NEWS_DELAY_MS;
+function hasNews(state: RaftState, leadership: Leadership): boolean {
+  if (state.now < leadership.newsDeadline) return false;
   leadership.newsDeadline = Infinity;
-  if (log.lastIndex > commitIndex) return false;
+  if (state.log.lastIndex > state.commitIndex) return false;
   return [...leadership.progress.values()].some(
-    ({ sentAt, matchIndex }) => sentAt <= committedAt && matchIndex >= commitIndex,
+    (progress) => progress.sentCommit < commitFor(state, progress),
   );
 }
 
@@ -60,13 +59,9 @@ export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
       round: leadership.round,
       time,
     });
+    progress.sentCommit = commitFor(state, progress);
     progress.timedHeartbeat ??= { round: leadership.round, sentAt: state.now };
   }
-}
-
-/** Returns the commit index for a follower that adopts it without checking its log: it has all entries up to there. */
-export function commitFor(state: RaftState, { matchIndex }: Progress): LogIndex {
-  return Math.min(matchIndex, state.commitIndex);
 }
 
 /** Adopts a commit index from `commitFor`. */
@@ -90,7 +85,10 @@ export function onHeartbeat(state: RaftState, message: Heartbeat): void {
     type: "HeartbeatResponse",
     ...headerTo(state, message.from),
     round: message.round,
+    busy: isBusy(state),
+    lastApplied: state.lastApplied,
   });
+  state.isReceiving = false;
 }
 
 /** Records that the follower has answered the round, and checks for lost appends. */
@@ -100,26 +98,13 @@ export function onHeartbeatResponse(
   message: HeartbeatResponse,
 ): void {
   progress.round = Math.max(progress.round, message.round);
-  const { timedHeartbeat } = progress;
+  const { health, timedHeartbeat } = progress;
+  health.lastApplied = message.lastApplied;
+  health.wasBusy ||= message.busy;
+  health.isTransferring ||= message.busy;
   if (timedHeartbeat !== undefined && message.round >= timedHeartbeat.round) {
     progress.followedAt = timedHeartbeat.sentAt;
     progress.timedHeartbeat = undefined;
   }
   probeForLostAppends(state, progress);
-}
-
-/**
- * Makes the leader step down if no majority has responded since the last check (thesis 6.2), or if its disk is stuck:
- * it could send heartbeats but not store new entries.
- */
-function checkQuorum(state: RaftState, leadership: Leadership): void {
-  leadership.quorumCheckDeadline = state.now + state.options.electionTimeoutMs;
-  const { progress } = leadership;
-  const heard = hasQuorum(
-    configurationOf(state),
-    (id) => id === state.options.id || progress.get(id)?.active === true,
-  );
-  for (const peer of progress.values()) peer.active = false;
-  const isAlone = state.options.checkQuorum && !heard;
-  if (isAlone || isDiskStuck(state)) becomeFollower(state, state.currentTerm);
 }

@@ -94,6 +94,10 @@ export interface HeartbeatResponse extends MessageHeader {
   readonly type: "HeartbeatResponse";
   /** Repeats the round of the heartbeat; 0, which confirms no read, if the heartbeat had a lower term. */
   readonly round: number;
+  /** Whether the sender is receiving or writing entries that it cannot acknowledge yet. The leader then goes on waiting for it. */
+  readonly busy: boolean;
+  /** The last entry that the sender's state machine has applied; 0 if the heartbeat had a lower term. */
+  readonly lastApplied: LogIndex;
 }
 
 /** Asks a follower to replace its log with a snapshot (section 7), after all its chunks have arrived and are staged. */

@@ -23,6 +23,26 @@ interface InflightAppend {
   readonly bytes: number;
 }
 
+/** The data from which `health.ts` decides whether a member is stalled. */
+interface Health {
+  /** The match index and the answered round at the last check. */
+  matchIndex: LogIndex;
+  round: number;
+  /** The member should have the entries up to this index soon after it has answered this round. */
+  awaitedIndex: LogIndex;
+  awaitedRound: number;
+  /** Whether the member has said since the last check that it is receiving or writing entries. */
+  wasBusy: boolean;
+  /** Whether it has said so since the leader last had to send entries again. */
+  isTransferring: boolean;
+  /** Number of times that the leader had to send such entries again since the member last stored some. */
+  brokenTransfers: number;
+  /** Number of checks in a row in which the member has responded, but made no progress. */
+  idleChecks: number;
+  /** The last entry that the member's state machine has applied, according to its last response to a heartbeat. */
+  lastApplied: LogIndex;
+}
+
 /** The progress of one other member, as its leader sees it. */
 export interface Progress {
   readonly id: NodeId;
@@ -47,6 +67,8 @@ export interface Progress {
   inflightBytes: number;
   /** When the last append was sent, with or without entries. */
   sentAt: number;
+  /** The commit index that the member learns from the last append or heartbeat. */
+  sentCommit: LogIndex;
   /** In `snapshot`: the snapshot that is being sent. */
   snapshot: SnapshotMeta | undefined;
   /**
@@ -69,6 +91,7 @@ export interface Progress {
    * election timeout after that (thesis 6.4.1).
    */
   followedAt: number;
+  readonly health: Health;
 }
 
 /** The size of `window` before the first response. */
@@ -85,6 +108,7 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
     inflight: [],
     inflightBytes: 0,
     sentAt: -Infinity,
+    sentCommit: 0,
     snapshot: undefined,
     reading: undefined,
     active: true,
@@ -93,11 +117,25 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
     round: 0,
     timedHeartbeat: undefined,
     followedAt: -Infinity,
+    health: {
+      matchIndex: 0,
+      round: 0,
+      awaitedIndex: lastIndex + 1,
+      awaitedRound: 0,
+      wasBusy: false,
+      isTransferring: false,
+      brokenTransfers: 0,
+      idleChecks: 0,
+      lastApplied: 0,
+    },
   };
 }
 
 /** Probes again, starting with `nextIndex`, or after the match index if that is higher. */
 export function becomeProbe(progress: Progress, nextIndex: LogIndex): void {
+  const { health } = progress;
+  if (health.isTransferring) health.brokenTransfers += 1;
+  health.isTransferring = false;
   enter(progress, "probe");
   progress.nextIndex = Math.max(nextIndex, progress.matchIndex + 1);
 }

@@ -160,6 +160,9 @@ function handle(state: RaftState, input: Input): void {
       return onTick(state);
     case "message":
       return onMessage(state, input.message);
+    case "receiving":
+      state.isReceiving ||= input.from === state.leader;
+      return undefined;
     case "found":
       return onFound(state, input);
     case "propose":
@@ -248,7 +251,13 @@ function answerStale(state: RaftState, message: Message): void {
     case "RequestVote":
       return sendAfterVote(state, { ...header, type: "RequestVoteResponse", voteGranted: false });
     case "Heartbeat":
-      return sendAfterVote(state, { ...header, type: "HeartbeatResponse", round: 0 });
+      return sendAfterVote(state, {
+        ...header,
+        type: "HeartbeatResponse",
+        round: 0,
+        busy: false,
+        lastApplied: 0,
+      });
     case "InstallSnapshot":
       return sendAfterVote(state, { ...header, type: "InstallSnapshotResponse", matchIndex: 0 });
     case "ReadIndex":

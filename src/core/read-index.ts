@@ -6,9 +6,9 @@
  * that was committed before the read. A read that allows it skips the round while the leader holds a lease.
  */
 
+import { commitFor } from "./commit.ts";
 import { send } from "./durability.ts";
 import { forwardRead } from "./forwarded-reads.ts";
-import { commitFor } from "./heartbeat.ts";
 import { hasLease } from "./lease.ts";
 import { termAt } from "./log.ts";
 import type { ReadIndex } from "./message.ts";

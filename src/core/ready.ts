@@ -20,6 +20,11 @@ export type Input =
   /** A message from another member has arrived. */
   | { readonly type: "message"; readonly message: Message }
   /**
+   * A part of a long message or of a snapshot has arrived from this member. Without this input, a leader whose entries need more
+   * than three election timeouts to arrive would step down.
+   */
+  | { readonly type: "receiving"; readonly from: NodeId }
+  /**
    * Append the first configuration of a new cluster as entry 1 of term 1. The log must be empty. Each member of the
    * configuration does this once; the first voter then starts the first election.
    */

@@ -2,7 +2,7 @@
 
 import { assert } from "./assert.ts";
 import { clusterTimeNow } from "./cluster-time.ts";
-import { commitOwnTerm } from "./commit.ts";
+import { commitOwnTerm, notifyLateFollower } from "./commit.ts";
 import { send } from "./durability.ts";
 import { append, lastAtMost, sizeOf, sizeOfCommand, tailEntries, termAt } from "./log.ts";
 import type { AppendEntriesRefusal } from "./message.ts";
@@ -42,7 +42,9 @@ export function agreeUpTo(state: RaftState, progress: Progress, matchIndex: LogI
   const news = advanceMatch(progress, matchIndex);
   if (progress.mode === "probe" || (progress.mode === "snapshot" && isInstalled(state, progress)))
     becomeReplicate(progress);
-  if (news) commitOwnTerm(state);
+  if (!news) return;
+  commitOwnTerm(state);
+  notifyLateFollower(state, progress);
 }
 
 /**
@@ -152,6 +154,7 @@ function sendAppend(state: RaftState, progress: Progress, entries: readonly Entr
     entries,
   });
   progress.sentAt = state.now;
+  progress.sentCommit = Math.min(state.commitIndex, index + entries.length);
   if (entries.length > 0) {
     let bytes = 0;
     for (const entry of entries) bytes += sizeOf(entry);

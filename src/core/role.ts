@@ -19,6 +19,9 @@ import { draw } from "./random.ts";
 import type { Leadership, RaftState } from "./state.ts";
 import type { EntryId, NodeId, Term } from "./types.ts";
 
+/** Maximum factor by which failed elections extend the election timeout. */
+const MAX_BACKOFF = 8;
+
 /** Makes this server a follower in `term`, which must be the current term or a higher one (section 5.1). */
 export function becomeFollower(state: RaftState, term: Term): void {
   if (term > state.currentTerm) {
@@ -48,6 +51,7 @@ export function followLeader(state: RaftState, leader: NodeId, time = 0): void {
   state.leader = leader;
   state.leaderContact = state.now;
   state.lastLeader = leader;
+  state.elections = 0;
   keepLeaderTime(state, time);
   armElectionTimer(state);
 }
@@ -67,6 +71,7 @@ export function becomeCandidate(state: RaftState): void {
   state.role = "candidate";
   state.leader = undefined;
   state.votes.clear();
+  state.elections += 1;
   setTermAndVote(state, state.currentTerm + 1, state.options.id);
   armElectionTimer(state);
 }
@@ -82,6 +87,7 @@ export function becomeLeader(state: RaftState): void {
   state.role = "leader";
   state.leader = state.options.id;
   state.electionDeadline = Infinity;
+  state.elections = 0;
   state.leadership = newLeadership(state);
   append(state.log, {
     kind: "no-op",
@@ -93,7 +99,17 @@ export function becomeLeader(state: RaftState): void {
 
 /** Starts the election timer with a new random timeout between one and two times the minimum (section 5.2). */
 export function armElectionTimer(state: RaftState): void {
-  state.electionDeadline = state.now + state.options.electionTimeoutMs * (1 + draw(state));
+  const timeoutMs = state.options.electionTimeoutMs * backoffOf(state);
+  state.electionDeadline = state.now + timeoutMs * (1 + draw(state));
+}
+
+/**
+ * Returns the factor for the election timeout. It doubles with each election that has failed, because on overloaded machines the
+ * votes may take longer than the timeout (section 5.6). Voters wait longer, too: otherwise they would interrupt the candidate.
+ * A pre-candidate needs no more time, because it also counts the responses to its earlier requests.
+ */
+function backoffOf({ role, elections }: RaftState): number {
+  return role === "pre-candidate" ? 1 : Math.min(MAX_BACKOFF, 2 ** Math.max(0, elections - 1));
 }
 
 /** Returns the term and the index of the next entry that this leader appends. */
@@ -117,6 +133,8 @@ function newLeadership(state: RaftState): Leadership {
     heartbeatDeadline: now,
     newsDeadline: Infinity,
     quorumCheckDeadline: now + options.electionTimeoutMs,
+    checkedApplied: state.lastApplied,
+    idleApplyChecks: 0,
     round: 0,
     roundWanted: false,
     reads: [],

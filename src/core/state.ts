@@ -48,6 +48,8 @@ export interface RaftState {
   /** The last index of the current `ApplyTask`; `undefined` while the state machine is idle. */
   applying: LogIndex | undefined;
   electionDeadline: number;
+  /** Number of elections in which this server has voted, also for itself, since it last knew a leader. */
+  elections: number;
   /**
    * When the last message from a leader of any term arrived; `-Infinity` if none has arrived. After a restart it is the
    * time of the restart, because the last message may have arrived just before.
@@ -67,10 +69,26 @@ export interface RaftState {
   votes: Set<NodeId>;
   /** `undefined` unless this server is the leader. */
   leadership: Leadership | undefined;
+  /** The last time that this server gave up a leadership because it could not do its job; `undefined` if it never has. */
+  resignation: Resignation | undefined;
+  /** Whether a part of the leader's entries or snapshot has arrived since the last response to a heartbeat. */
+  isReceiving: boolean;
   forwarding: Forwarding;
 
   durability: Durability;
   outbox: Outbox;
+}
+
+/** The reason why a leader has given up its leadership. */
+export interface Resignation {
+  readonly term: Term;
+  /**
+   * `silence`: no majority responds. `stall`: no majority makes progress. `disk`: the leader's own disk is stuck. `apply`: its
+   * state machine is stuck, so it hands over.
+   */
+  readonly reason: "silence" | "stall" | "disk" | "apply";
+  /** The voters that are silent or stalled, or the successor. */
+  readonly members: readonly NodeId[];
 }
 
 /**
@@ -89,6 +107,10 @@ export interface Leadership {
   /** When to tell the followers what is committed, if no append has done so by then. `Infinity` if there is no news. */
   newsDeadline: number;
   quorumCheckDeadline: number;
+  /** The value of `lastApplied` at the last check. */
+  checkedApplied: LogIndex;
+  /** Number of checks in a row in which the state machine was busy with entries that another voter had applied. */
+  idleApplyChecks: number;
   /** The number of the last heartbeat round. A read waits until a majority has responded to its round (thesis 6.4). */
   round: number;
   /** Whether to send heartbeats at the end of this turn. */
@@ -239,12 +261,15 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     lastApplied: 0,
     applying: undefined,
     electionDeadline: Infinity,
+    elections: 0,
     // In term 0 there has never been a leader.
     leaderContact: hardState.currentTerm === 0 ? -Infinity : now,
     lastLeader: undefined,
     leaderTime: { term: 0, time: 0 },
     votes: new Set(),
     leadership: undefined,
+    resignation: undefined,
+    isReceiving: false,
     forwarding: { reads: [], request: seedFrom(options.seed) * 2 ** 20, requestedAt: -Infinity },
     durability: newDurability(stored.lastIndex),
     outbox: emptyOutbox(),

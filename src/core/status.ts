@@ -2,6 +2,7 @@
 
 import { obstacleOf } from "./change.ts";
 import type { Obstacle } from "./change.ts";
+import { isStalled } from "./health.ts";
 import type { Progress } from "./progress.ts";
 import { configurationOf } from "./state.ts";
 import type { RaftState } from "./state.ts";
@@ -21,6 +22,8 @@ export interface PeerStatus {
   readonly nextIndex: LogIndex;
   /** Whether the member has responded since the leader's last quorum check (thesis 6.2). */
   readonly active: boolean;
+  /** Whether the member responds, but has made no progress for three election timeouts: entries do not reach it, or its disk hangs. */
+  readonly stalled: boolean;
   /** Number of entries that the leader has and the member is not known to have. */
   readonly entriesBehind: number;
   /** Time since the member's last response in milliseconds; `undefined` if none has arrived since the election. */
@@ -81,9 +84,11 @@ export function statusOf(state: RaftState): RaftStatus {
   };
 }
 
-function peerStatusOf({ log, now }: RaftState, progress: Progress): PeerStatus {
+function peerStatusOf(state: RaftState, progress: Progress): PeerStatus {
+  const { log, now } = state;
   const { id, mode, matchIndex, nextIndex, active, heardAt } = progress;
   const entriesBehind = log.lastIndex - matchIndex;
   const lastHeardMs = heardAt === -Infinity ? undefined : now - heardAt;
-  return { id, mode, matchIndex, nextIndex, active, entriesBehind, lastHeardMs };
+  const stalled = isStalled(state, progress);
+  return { id, mode, matchIndex, nextIndex, active, stalled, entriesBehind, lastHeardMs };
 }

@@ -72,12 +72,17 @@ export function giveUpTransfer(state: RaftState, leadership: Leadership): void {
   if (isRetired(state)) becomeFollower(state, state.currentTerm);
 }
 
-function startTransfer({ now, options }: RaftState, leadership: Leadership, target: NodeId): void {
+/** Refuses new commands from now on, until `target` has taken over or an election timeout has passed. */
+export function startTransfer(
+  { now, options }: RaftState,
+  leadership: Leadership,
+  target: NodeId,
+): void {
   leadership.transfer = { target, deadline: now + options.electionTimeoutMs, asked: false };
 }
 
 /** Whether `id` can take over: it is another voter, and still is one after the change in progress. */
-function maySucceed(state: RaftState, id: NodeId): boolean {
+export function maySucceed(state: RaftState, id: NodeId): boolean {
   const configuration = configurationOf(state);
   const { voters } = lastConfiguration(configuration);
   return id !== state.options.id && isVoter(configuration, id) && has(voters, id);

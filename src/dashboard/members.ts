@@ -4,6 +4,8 @@ import type { RemoteStatus } from "../client/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Control, Member } from "./state.ts";
 
+const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";
+
 /** The last answer from one address. */
 export interface Answer {
   readonly address: string;
@@ -65,7 +67,8 @@ export function viewOf(
     // A new leader does not know yet which entries the member has, but the member does.
     const missing = (leader?.lastIndex ?? 0) - (answer?.status?.lastIndex ?? 0);
     const behind = member.entriesBehind && Math.min(member.entriesBehind, Math.max(0, missing));
-    return memberFrom(member, kind, behind, answer, control(member.id));
+    const view = memberFrom(member, kind, behind, answer, control(member.id));
+    return member.stalled ? { ...view, problem: view.problem ?? STALLED } : view;
   });
   const others = answers.flatMap((answer): readonly Member[] => {
     const { status, address, isAnswering } = answer;

@@ -15,6 +15,11 @@ export interface MemberStatus {
   readonly entriesBehind: number | undefined;
   /** Time since this member last answered the leader, in milliseconds. Only the leader knows it. */
   readonly lastHeardMs: number | undefined;
+  /**
+   * Whether this member answers the leader, but has stored none of the entries that it lacks for three election timeouts: large
+   * packets do not reach it, or its disk hangs. Only the leader knows it; other members say `false`.
+   */
+  readonly stalled: boolean;
 }
 
 /** A member to add. */

@@ -132,6 +132,11 @@ export interface ClientLink {
 export interface TransportHandler {
   /** Called for each received message. Must not throw. */
   onMessage(message: PeerMessage): void;
+  /**
+   * Called each time a part of a message from the member `from` has arrived, but not its end. A transport must call it if a
+   * message can take longer than three election timeouts. Otherwise the leader takes the member for stalled, and may step down.
+   */
+  onProgress?(from: NodeId): void;
   /** Returns what this member currently says about itself. The transport sends it in each handshake. */
   introduce(): PeerIdentity;
   /**

@@ -21,7 +21,7 @@ import type { Message } from "../core/message.ts";
 import { Raft } from "../core/raft.ts";
 import type { ApplyTask, ChangeAnswer, Input, ReadEntries, Ready } from "../core/ready.ts";
 import { configurationOf } from "../core/state.ts";
-import type { LogIndex, Write } from "../core/types.ts";
+import type { LogIndex, NodeId, Write } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
@@ -190,6 +190,7 @@ export class Driver<Result, Query, Answer> {
     if (message.to !== this.#settings.raft.id || !this.#founder.allows(message)) return;
     switch (message.type) {
       case "SnapshotChunk":
+        this.onProgress(message.from);
         return this.#snapshots.onChunk(message, this.raft.state);
       case "SnapshotChunkResponse":
         return this.#snapshots.onChunkResponse(message);
@@ -201,6 +202,11 @@ export class Driver<Result, Query, Answer> {
       default:
         return this.#deliver(message);
     }
+  }
+
+  /** Notes that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */
+  onProgress(from: NodeId): void {
+    if (from === this.raft.state.leader) this.#inbox.onProgress(from);
   }
 
   /** Notes what a peer has announced. */

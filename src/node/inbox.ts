@@ -2,6 +2,7 @@
 
 import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
+import type { NodeId } from "../core/types.ts";
 import type { NodeLimits } from "./options.ts";
 
 export class Inbox {
@@ -9,6 +10,7 @@ export class Inbox {
   #inputs: Input[] = [];
   #messages = 0;
   #messageBytes = 0;
+  #hasProgress = false;
 
   constructor(limits: NodeLimits) {
     this.#limits = limits;
@@ -17,6 +19,12 @@ export class Inbox {
   /** Queues a report of the node itself, such as a finished write. */
   report(input: Input): void {
     this.#inputs.push(input);
+  }
+
+  /** Queues the news that a part of a message has arrived, once per turn. */
+  onProgress(from: NodeId): void {
+    if (!this.#hasProgress) this.#inputs.push({ type: "receiving", from });
+    this.#hasProgress = true;
   }
 
   /** Queues a peer's message. Returns false if it was dropped, which Raft tolerates like a lost message. */
@@ -37,6 +45,7 @@ export class Inbox {
     this.#inputs = [];
     this.#messages = 0;
     this.#messageBytes = 0;
+    this.#hasProgress = false;
     return inputs;
   }
 }

@@ -204,6 +204,7 @@ export class Members {
         learner: !isVoter(configuration, id),
         entriesBehind: peer?.entriesBehind,
         lastHeardMs: peer?.lastHeardMs,
+        stalled: peer?.stalled ?? false,
       };
     });
   }

@@ -29,6 +29,7 @@ import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
 import { Handover } from "./handover.ts";
+import { HealthLog } from "./health.ts";
 import { LeaderTaskCaller } from "./leader-task.ts";
 import { idOf } from "./members.ts";
 import { Membership } from "./membership.ts";
@@ -81,6 +82,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   readonly #membership: Membership;
   readonly #handover: Handover;
   readonly #removal: Removal;
+  readonly #healthLog: HealthLog;
   readonly #leaderTask: LeaderTaskCaller;
   #stopping: Promise<void> | undefined;
   #failure: RaftError | undefined;
@@ -130,6 +132,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
     this.#membership = new Membership(settings, this.#driver, this.#waiters);
     this.#handover = new Handover(settings, this.#driver, this.#waiters);
     this.#removal = new Removal(settings, this.#driver);
+    this.#healthLog = new HealthLog(settings.logger);
     this.#leaderTask = new LeaderTaskCaller(settings, this.#driver);
     this.#events = new Events(this, settings.clock, this.#driver);
   }
@@ -392,6 +395,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
     // The events of the stop are the last ones, even if the node stopped within this turn.
     if (this.#stopping !== undefined) return;
     this.#events.onTurn(startedAt);
+    this.#healthLog.onTurn(this.state);
     const removal = this.#removal.onTurn();
     if (removal !== undefined) return this.#fail(removal);
     this.#leaderTask.onTurn();
@@ -400,6 +404,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   #transportHandler(): TransportHandler {
     return {
       onMessage: (message) => this.#driver.receive(message),
+      onProgress: (from) => this.#driver.onProgress(from),
       introduce: () => introductionOf(this.state, this.#settings),
       admitPeer: (peer) => {
         const refusal = refusalOf(this.state, introductionOf(this.state, this.#settings), peer);

@@ -9,6 +9,7 @@ import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage } from "../interfaces/storage.ts";
 import type { Driver } from "./driver.ts";
+import { whyNoLeader } from "./health.ts";
 import { describeObstacle } from "./members.ts";
 import type { Settings } from "./options.ts";
 
@@ -24,7 +25,7 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   /** The members of the cluster; empty if this member has no cluster yet. */
   readonly members: readonly MemberStatus[];
   /**
-   * Explains to an operator why this member is not admitted to the cluster, or on the leader, why a change of the members does not
+   * Explains to an operator why this member is not admitted to the cluster or has just stepped down, or on the leader, why a change of the members does not
    * go on. Otherwise `undefined`.
    */
   readonly waitingFor: string | undefined;
@@ -58,6 +59,7 @@ export function statusOf(
     members: driver.members.list(configuration, peers),
     waitingFor:
       driver.waitingFor ??
+      whyNoLeader(driver.raft.state) ??
       (waitsFor && describeObstacle(waitsFor)) ??
       (isOutside(driver.raft.state) ? `add ${name} to the cluster` : undefined),
     leaderHint: driver.leaderHint,

@@ -33,7 +33,7 @@ import {
 import type { PeerMessage } from "../interfaces/transport.ts";
 
 /** Version of the message format. Members with different versions cannot communicate, so a handshake must compare it. */
-export const WIRE_VERSION = "6";
+export const WIRE_VERSION = "7";
 
 /** Id of the only Raft group. Messages contain it so that several groups can share a connection in the future. */
 const GROUP = 0;
@@ -118,7 +118,9 @@ function writeFields(fields: ByteWriter, message: PeerMessage): void {
       fields.integer(message.round);
       return fields.integer(message.time);
     case "HeartbeatResponse":
-      return fields.integer(message.round);
+      fields.integer(message.round);
+      fields.byte(Number(message.busy));
+      return fields.integer(message.lastApplied);
     case "InstallSnapshot":
       return writeSnapshot(fields, message.snapshot);
     case "InstallSnapshotResponse":
@@ -223,7 +225,7 @@ function readFields(
       return { type: "Heartbeat", from, to, term, leaderCommit, round, time: fields.integer() };
     }
     case WIRE_TYPE.HeartbeatResponse:
-      return { type: "HeartbeatResponse", from, to, term, round: fields.integer() };
+      return readHeartbeatResponse(header, fields);
     case WIRE_TYPE.TimeoutNow:
       return { type: "TimeoutNow", ...header };
     case WIRE_TYPE.InstallSnapshot:
@@ -251,6 +253,12 @@ function readFields(
     default:
       throw new TypeError(`unknown message type ${wireType}`);
   }
+}
+
+function readHeartbeatResponse({ from, to, term }: MessageHeader, fields: ByteReader): PeerMessage {
+  const round = fields.integer();
+  const busy = readFlag(fields);
+  return { type: "HeartbeatResponse", from, to, term, round, busy, lastApplied: fields.integer() };
 }
 
 function readIndexes(

@@ -75,6 +75,7 @@ export class PeerLink {
   open(): void {
     this.#watch();
     this.#socket.serve({
+      onProgress: () => this.#context.handler.onProgress?.(this.peer.nodeId),
       onFrame: (frame) => this.#onFrame(frame),
       onClose: (error) => {
         this.#timer?.cancel();

@@ -71,7 +71,7 @@ test(
 const PRESENT = { entriesBehind: 0, lastHeardMs: 20 };
 
 function member(id: string, known: Partial<MemberStatus> = {}): MemberStatus {
-  const unknown = { entriesBehind: undefined, lastHeardMs: undefined };
+  const unknown = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
   return { id, storeId: "6f2a91c0", address: `${id}:7000`, learner: false, ...unknown, ...known };
 }
 
@@ -125,6 +125,15 @@ async function answering(status: Partial<RemoteStatus>): Promise<readonly string
 }
 
 describe("the output of quorate members", () => {
+  test("the list names a member that responds, but stores no entries", async () => {
+    const stalled = member("n3", { entriesBehind: 2, lastHeardMs: 20, stalled: true });
+    const place = await answering({ members: [member("n1"), member("n2", PRESENT), stalled] });
+
+    const { stdout } = await quorate("members", ...place);
+
+    expect(stdout).toMatch(/n3 responds, but stores no entries\..*\nbetween n1 and n3 loses large/);
+  });
+
   test("names a change in progress and a silent member, and the commands for both", async () => {
     const place = await answering({
       members: [

@@ -269,7 +269,7 @@ test("rule 65: a server with a stuck disk does not start an election", () => {
 
 test("rule 65: a leader with a stuck disk steps down although its followers respond", () => {
   const a = leaderInAgreement().hold("writes");
-  a.propose("x");
+  a.propose("x").receive(from("b", 1).agrees(a.lastIndex));
   for (let passed = 0; passed < 250; passed += 5) {
     a.advance(5);
     for (const id of ["b", "c"]) a.receive(from(id, 1).heartbeatResponse());
@@ -280,7 +280,10 @@ test("rule 65: a leader with a stuck disk steps down although its followers resp
 
 test("rule 65: a leader with a stuck disk steps down without CheckQuorum, too", () => {
   const a = leaderInAgreement({ options: { checkQuorum: false } }).hold("writes");
-  a.propose("x").advance(250);
+  // No other server has stored the entry, so another leader may do no better.
+  a.propose("x").advance(1900);
+  expect(a.role).toBe("leader");
+  a.advance(200);
 
   expect(a.role).toBe("follower");
 });

@@ -283,7 +283,7 @@ test("rule 23: a leader stays while a majority responds, and steps down when it 
   const a = leaderInAgreement({ voters: "abcde" });
   for (let passed = 0; passed < 3 * ELECTION_MS; passed += 10) {
     a.advance(10);
-    for (const id of ["b", "c"]) a.receive(from(id, 1).heartbeatResponse());
+    for (const id of ["b", "c"]) a.receive(from(id, 1).heartbeatResponse(passed));
   }
   expect(a.role).toBe("leader");
   for (let passed = 0; passed < 3 * ELECTION_MS && a.role === "leader"; passed += 10) {

@@ -32,7 +32,8 @@ function adding(): Server {
 function pass(a: Server, ms: number): void {
   for (let passed = 0; passed < ms; passed += HEARTBEAT_MS) {
     a.advance(HEARTBEAT_MS);
-    for (const id of ["b", "c"]) a.receive(from(id, 1).heartbeatResponse());
+    for (const id of ["b", "c"])
+      a.receive(from(id, 1).heartbeatResponse(a.state.leadership?.round));
   }
 }
 

@@ -15,6 +15,7 @@ const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   learner: false,
   entriesBehind: undefined,
   lastHeardMs: undefined,
+  stalled: false,
 }));
 
 function statusOf(id: string, changes: Partial<RemoteStatus> = {}): RemoteStatus {

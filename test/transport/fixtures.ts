@@ -83,6 +83,8 @@ export class TestNode {
   readonly transport: TcpTransport;
   readonly logger = new TestLogger();
   readonly received = new Events<PeerMessage>();
+  /** The senders of the parts of messages that have arrived. */
+  readonly parts = new Events<string>();
   readonly refusals = new Events<{ readonly peer: string; readonly refusal: PeerRefusal }>();
   /** The peers for which `admitPeer` was called. */
   readonly admissions = new Events<PeerIdentity>();
@@ -113,6 +115,7 @@ export class TestNode {
       { clusterId, name, nodeId, address, clock, random, logger },
       {
         onMessage: (message) => node.received.add(message),
+        onProgress: (from) => node.parts.add(from),
         introduce: () => node.identity,
         admitPeer: (peer) => {
           node.admissions.add(peer);

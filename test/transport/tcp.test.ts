@@ -674,6 +674,18 @@ describe("sending", () => {
     expect(accepted.frames.items).toHaveLength(2);
   });
 
+  test("rule 104: the receiver of a large message learns of its parts", async () => {
+    const node1 = await TestNode.start("n1");
+    const node2 = await TestNode.start("n2");
+    node1.join(node2);
+    await deliver(node1, node2, 1);
+
+    node1.transport.send(appendOf(8 * 1024 * 1024));
+    await node2.received.until(({ type }) => type === "AppendEntries");
+
+    expect(node2.parts.items).toContain("n1/a");
+  });
+
   test("a message above the size limit is dropped, and the connection stays open", async () => {
     const node1 = await TestNode.start("n1");
     const node2 = await TestNode.start("n2");

@@ -85,7 +85,7 @@ export class Voice {
   }
 
   heartbeatResponse(round = 0): HeartbeatResponse {
-    return { type: "HeartbeatResponse", ...this.#header, round };
+    return { type: "HeartbeatResponse", ...this.#header, round, busy: false, lastApplied: 0 };
   }
 
   install(snapshot: SnapshotMeta): InstallSnapshot {

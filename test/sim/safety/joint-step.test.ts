@@ -41,7 +41,15 @@ function look(now: number, voters: readonly string[], votersOutgoing: readonly s
 }
 
 function hear(from: string, term = TERM): void {
-  const message: HeartbeatResponse = { type: "HeartbeatResponse", from, to: "n1", term, round: 1 };
+  const message: HeartbeatResponse = {
+    type: "HeartbeatResponse",
+    from,
+    to: "n1",
+    term,
+    round: 1,
+    busy: false,
+    lastApplied: 0,
+  };
   checks.onDelivered(message);
 }
 

@@ -217,6 +217,8 @@ function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
     heartbeatDeadline: 0,
     newsDeadline: 0,
     quorumCheckDeadline: 0,
+    checkedApplied: 0,
+    idleApplyChecks: 0,
     round: 0,
     roundWanted: false,
     reads: [],
@@ -281,7 +283,14 @@ describe("checks of messages", () => {
   test("a term below an earlier one violates S3", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(5, undefined, [], 0));
-    const heartbeat = { type: "HeartbeatResponse", from: "n1", to: "n2", round: 1 } as const;
+    const heartbeat = {
+      type: "HeartbeatResponse",
+      from: "n1",
+      to: "n2",
+      round: 1,
+      busy: false,
+      lastApplied: 0,
+    } as const;
     checks.onSend({ ...heartbeat, term: 5 });
     checks.onSend({ ...heartbeat, term: 4 });
     expect(properties()).toEqual(["S3"]);
@@ -353,7 +362,15 @@ describe("checks of messages", () => {
   test("messages other than heartbeats between nodes at rest violate L5", () => {
     const checks = new MessageChecks(ghost);
     for (const durable of durableStates) durable.apply(batch(1, undefined, [], 0));
-    const beat = { type: "HeartbeatResponse", from: "n1", to: "n2", term: 1, round: 1 } as const;
+    const beat = {
+      type: "HeartbeatResponse",
+      from: "n1",
+      to: "n2",
+      term: 1,
+      round: 1,
+      busy: false,
+      lastApplied: 0,
+    } as const;
     const ask: PreVote = {
       type: "PreVote",
       from: "n1",

@@ -1,0 +1,147 @@
+/**
+ * The leader's check whether it still does its job, once per election timeout. CheckQuorum (thesis 6.2) asks only whether a
+ * majority responds. That is not enough: heartbeats are short and need no disk, so they also pass a network that loses large
+ * packets, and members whose disks hang. So the leader also looks at the progress of entries, reads and its own state machine.
+ *
+ * Waiting is measured in checks and not in milliseconds. So a pause of the leader's own process counts only once.
+ */
+
+import { oldestWriteMs } from "./durability.ts";
+import { isVoter } from "./membership.ts";
+import type { Progress } from "./progress.ts";
+import { hasQuorum } from "./quorum.ts";
+import { becomeFollower } from "./role.ts";
+import { configurationOf } from "./state.ts";
+import type { Leadership, RaftState, Resignation } from "./state.ts";
+import { maySucceed, startTransfer } from "./transfer.ts";
+import type { NodeId } from "./types.ts";
+
+/** Number of checks in a row without progress after which a member is stalled. TCP repeats a lost packet three times by then. */
+const STALLED_AFTER_CHECKS = 3;
+
+/** Maximum time for a write to a disk, or for a step of a snapshot, in election timeouts. A disk that takes longer hangs. */
+const SLOW_WORK_TIMEOUTS = 20;
+
+/** Number of times that entries may break off on their way, before their parts no longer count as progress. */
+const MAX_BROKEN_TRANSFERS = 4;
+
+/** Time after which a stalled member that no longer responds counts as silent instead, in election timeouts. */
+const SILENT_AFTER_TIMEOUTS = 12;
+
+/**
+ * Additional time before a stalled leader campaigns again, in election timeouts. It has the longest log, so it would often win.
+ * The others get several attempts first. The pause ends when one of them leads.
+ */
+const PAUSE_TIMEOUTS = 8;
+
+/** Makes the leader step down or hand over if it cannot do its job. */
+export function checkHealth(state: RaftState, leadership: Leadership): void {
+  const { options, now } = state;
+  leadership.quorumCheckDeadline = now + options.electionTimeoutMs;
+  const peers = [...leadership.progress.values()];
+  for (const peer of peers) checkPeer(state, leadership, peer);
+  const problem = problemOf(state, leadership);
+  const successor = fasterVoter(state, leadership);
+  for (const peer of peers) peer.active = false;
+
+  if (problem !== undefined) {
+    state.resignation = { term: state.currentTerm, ...problem };
+    becomeFollower(state, state.currentTerm);
+    if (problem.reason === "stall")
+      state.electionDeadline += PAUSE_TIMEOUTS * options.electionTimeoutMs;
+  } else if (successor !== undefined && leadership.transfer === undefined) {
+    state.resignation = { term: state.currentTerm, reason: "apply", members: [successor] };
+    startTransfer(state, leadership, successor);
+  }
+}
+
+/** Whether a member responds to this leader, but does not store the entries that it lacks, or does not answer heartbeats. */
+export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress): boolean {
+  const checks = peer.mode === "snapshot" ? SLOW_WORK_TIMEOUTS : STALLED_AFTER_CHECKS;
+  return (
+    peer.health.idleChecks >= checks &&
+    now - peer.heardAt < SILENT_AFTER_TIMEOUTS * options.electionTimeoutMs
+  );
+}
+
+/**
+ * Whether this follower works on entries that it cannot acknowledge yet: a part of them has arrived since its last response to a
+ * heartbeat, or its disk is slow.
+ */
+export function isBusy(state: RaftState): boolean {
+  const { heartbeatIntervalMs, electionTimeoutMs } = state.options;
+  const writeMs = oldestWriteMs(state);
+  return (
+    state.isReceiving ||
+    (writeMs >= heartbeatIntervalMs && writeMs < SLOW_WORK_TIMEOUTS * electionTimeoutMs)
+  );
+}
+
+/**
+ * Counts the checks in a row in which a member has responded without making progress. On a network with a long delay, a check
+ * only counts if the member has answered a heartbeat that left after the entries.
+ */
+function checkPeer({ log }: RaftState, leadership: Leadership, peer: Progress): void {
+  const { health, matchIndex, round } = peer;
+  const hasStored = matchIndex > health.matchIndex || matchIndex >= health.awaitedIndex;
+  if (hasStored) health.brokenTransfers = 0;
+  const isWorking = health.wasBusy && health.brokenTransfers < MAX_BROKEN_TRANSFERS;
+  const answersHeartbeats = round > health.round;
+  const hasProgress = (hasStored || isWorking) && answersHeartbeats;
+  const isOverdue = peer.active && (round >= health.awaitedRound || !answersHeartbeats);
+  if (hasProgress || isOverdue) {
+    health.idleChecks = hasProgress ? 0 : health.idleChecks + 1;
+    health.awaitedIndex = log.lastIndex;
+    health.awaitedRound = leadership.round + 1;
+  }
+  health.matchIndex = matchIndex;
+  health.round = round;
+  health.wasBusy = false;
+}
+
+/** Returns the reason to step down, if there is one. */
+function problemOf(
+  state: RaftState,
+  leadership: Leadership,
+): Omit<Resignation, "term"> | undefined {
+  const { options } = state;
+  const configuration = configurationOf(state);
+  const voters = [...leadership.progress.values()].filter(({ id }) => isVoter(configuration, id));
+  const idsOf = (test: (peer: Progress) => boolean): NodeId[] =>
+    voters.filter(test).map(({ id }) => id);
+  const isQuorum = (ids: readonly NodeId[]): boolean =>
+    hasQuorum(configuration, (id) => id === options.id || ids.includes(id));
+
+  if (hasWorseDisk(state, voters)) return { reason: "disk", members: [] };
+  if (!isQuorum(idsOf(({ active }) => active))) {
+    const members = idsOf(({ active }) => !active);
+    return options.checkQuorum ? { reason: "silence", members } : undefined;
+  }
+  if (isQuorum(idsOf((peer) => peer.active && !isStalled(state, peer)))) return undefined;
+  return { reason: "stall", members: idsOf((peer) => isStalled(state, peer)) };
+}
+
+/**
+ * Whether the leader's disk hangs, or has needed an election timeout for entries that another voter has stored already. If all
+ * disks are slow, another leader would do no better.
+ */
+function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
+  const timeouts = oldestWriteMs(state) / state.options.electionTimeoutMs;
+  const lastIndex = state.durability.inFlight[0]?.lastIndex ?? 0;
+  return (
+    timeouts >= SLOW_WORK_TIMEOUTS ||
+    (timeouts >= 1 && voters.some(({ matchIndex }) => matchIndex >= lastIndex))
+  );
+}
+
+/** Returns a voter that has long applied the entries with which the leader's state machine is still busy. */
+function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefined {
+  const { applying = Infinity, lastApplied } = state;
+  const faster = [...leadership.progress.values()].find(
+    (peer) => peer.active && peer.health.lastApplied >= applying && maySucceed(state, peer.id),
+  );
+  const isIdle = faster !== undefined && lastApplied === leadership.checkedApplied;
+  leadership.idleApplyChecks = isIdle ? leadership.idleApplyChecks + 1 : 0;
+  leadership.checkedApplied = lastApplied;
+  return leadership.idleApplyChecks >= STALLED_AFTER_CHECKS ? faster?.id : undefined;
+}
