@@ -8,6 +8,7 @@ import {
   applyToLink,
   bridge,
   isolate,
+  limitSize,
   oneWay,
   partition,
   ring,
@@ -146,6 +147,8 @@ function applyToNode(
     case "clog-clients":
       world.clients.clog(slot, scheduler.nowUs + action.forMs * 1000);
       return { nodes };
+    case "max-size":
+      return limitSize(world, slot, action.maxBytes);
     case "bridge":
       return bridge(world, slot);
     case "echo": {

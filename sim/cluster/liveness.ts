@@ -4,12 +4,13 @@
  *
  * Then the core must, each within a time limit, elect a leader (L1), reach the same state (L3), answer a write and a
  * read of every client (L2), reach the same state again, send nothing but heartbeats (L5), keep its leader (L4), and
- * change it on request (L6). Nodes at rest must have no unfinished work (S24).
+ * change it on request (L6). Nodes at rest must have no unfinished work (S24). Drills with single faults follow.
  */
 
 import { membersOf } from "../../src/core/membership.ts";
 import type { RaftState } from "../../src/core/state.ts";
 import { Rng } from "../util/random.ts";
+import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
 import type { SimProcess } from "./process.ts";
 import type { Simulation } from "./simulation.ts";
@@ -106,6 +107,11 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
       undefined,
     );
   checkRest(simulation, core);
+  await runDrills(simulation, core, async (situation) => {
+    await awaitLastCalls(simulation);
+    await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs, situation);
+  });
+  if (safety.violation !== undefined) return;
   await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
 }
 
@@ -152,12 +158,13 @@ async function checkAgreement(
   simulation: Simulation,
   core: readonly number[],
   withinUs: number,
+  situation: string = "",
 ): Promise<void> {
   const { scheduler, safety } = simulation;
   const untilUs = scheduler.nowUs + withinUs + backlog(simulation, core) * ENTRY_WITHIN_US;
   const agreed = await scheduler.run(untilUs, () => areEqual(simulation, core));
   if (agreed || safety.violation !== undefined) return;
-  const text = `${names(core)} did not reach the same state: ${stateText(simulation, core)}`;
+  const text = `${situation}${names(core)} did not reach the same state: ${stateText(simulation, core)}`;
   safety.report("L3", text, undefined);
 }
 

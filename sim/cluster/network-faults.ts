@@ -74,6 +74,16 @@ export function isolate(
   };
 }
 
+export function limitSize(world: FaultWorld, slot: number, maxBytes: number): Effect {
+  const { network } = world;
+  const links = others(world, slot).flatMap((other) => [
+    network.link(slot, other),
+    network.link(other, slot),
+  ]);
+  for (const link of links) link.limitSize(maxBytes);
+  return { nodes: [slot], end: () => links.forEach((link) => link.unlimitSize(maxBytes)) };
+}
+
 export function partition(
   world: FaultWorld,
   isOnSide: (slot: number) => boolean,

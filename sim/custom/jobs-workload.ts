@@ -107,7 +107,8 @@ export class JobsWorkload implements Workload<ClientOperation> {
   }
 
   burst(slot: number, count: number): void {
-    this.#calls.burst(slot, count);
+    // Later jobs would find no worker.
+    if (!this.#ending.signal.aborted) this.#calls.burst(slot, count);
   }
 
   callByAll(deadlineMs: number): readonly FinalCall[] {

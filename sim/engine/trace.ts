@@ -111,7 +111,8 @@ export type TraceEvent = Stamp &
  * Reasons for the loss of a message. `"gone"`: the receiving process is dead. `"refused"`: the receiver did not accept
  * the sender's connection.
  */
-export type LossReason = "loss" | "cut" | "filter" | "capacity" | "reset" | "gone" | "refused";
+export type LossReason =
+  "loss" | "cut" | "filter" | "size" | "capacity" | "reset" | "gone" | "refused";
 
 export interface Violation {
   /** Name of the violated property in the list of `sim/README.md`, such as `S1`. */

@@ -41,6 +41,7 @@ export class Link<Packet, Process> {
   #resetEpoch = 0;
   readonly #filters: (readonly MessageType[])[] = [];
   readonly #qualities: LinkQuality[] = [];
+  readonly #maxSizes: number[] = [];
   readonly #rates: number[] = [];
   readonly #echoesMs: number[] = [];
   /** No message arrives before this time. */
@@ -85,6 +86,16 @@ export class Link<Packet, Process> {
 
   unfilter(types: readonly MessageType[]): void {
     drop(this.#filters, types);
+  }
+
+  /** Loses all messages of more than `maxBytes`, like a path with a wrong MTU. */
+  limitSize(maxBytes: number): void {
+    this.#maxSizes.push(maxBytes);
+  }
+
+  /** Ends a limit of `limitSize`. */
+  unlimitSize(maxBytes: number): void {
+    drop(this.#maxSizes, maxBytes);
   }
 
   /** Changes the quality of the link. If several changes overlap, the last one counts. */
@@ -148,9 +159,10 @@ export class Link<Packet, Process> {
     drop(this.#echoesMs, afterMs);
   }
 
-  /** Returns why a message of this type is lost at once, if it is. */
-  refusal(type: MessageType): LossReason | undefined {
+  /** Returns why a message of this type and size is lost at once, if it is. */
+  refusal(type: MessageType, bytes: number): LossReason | undefined {
     if (this.isCut) return "cut";
+    if (this.#maxSizes.some((maxBytes) => bytes > maxBytes)) return "size";
     return this.#filters.some((types) => types.includes(type)) ? "filter" : undefined;
   }
 
@@ -159,6 +171,7 @@ export class Link<Packet, Process> {
     this.#cuts = 0;
     this.#filters.length = 0;
     this.#qualities.length = 0;
+    this.#maxSizes.length = 0;
     this.#rates.length = 0;
     this.#echoesMs.length = 0;
     this.cloggedUntilUs = 0;

@@ -37,7 +37,7 @@ export interface NetworkHooks {
   readonly tamper?: ((packet: Packet) => void) | undefined;
 }
 
-type PeerLink = Link<Packet, SimTransport>;
+export type PeerLink = Link<Packet, SimTransport>;
 
 /** Maximum delay of a healed network. */
 const CALM_DELAY_US = 3000;
@@ -181,7 +181,7 @@ export class SimNetwork {
 
     const link = this.link(from, to);
     const model = link.modelOf(this.model);
-    const reason = link.refusal(message.type) ?? this.#accident(link, packet, model);
+    const reason = link.refusal(message.type, bytes.length) ?? this.#accident(link, packet, model);
     if (reason !== undefined) return this.hooks.onLose(packet, reason);
     this.#dispatch(sender, link, packet, model);
     if (model.mode === "stream") return;
@@ -240,7 +240,7 @@ export class SimNetwork {
     const era = this.#era;
     this.scheduler.after(afterUs, KIND.deliver, undefined, () => {
       if (era !== this.#era) return;
-      const reason = link.refusal(packet.message.type);
+      const reason = link.refusal(packet.message.type, packet.bytes.length);
       if (reason === undefined) this.#dispatch(sender, link, packet, link.modelOf(this.model));
       else this.hooks.onLose(packet, reason);
     });

@@ -38,6 +38,8 @@ export function faultText(action: Action, nodes: readonly number[]): string {
       return `messages between ${first} and its clients are delayed for ${action.forMs} ms`;
     case "pause-client":
       return `client ${action.client + 1} is paused for ${action.forMs} ms`;
+    case "max-size":
+      return `messages of more than ${action.maxBytes} bytes to and from ${first} are lost`;
     case "bridge":
       return `the nodes are split into two halves, and only ${first} reaches both`;
     case "ring":

@@ -128,6 +128,14 @@ export type Action =
       readonly bytesPerMs: number;
       readonly forMs: number;
     }
+  /** Loses the messages of more than `maxBytes` to and from the target. */
+  | {
+      readonly type: "max-size";
+      readonly target: Target;
+      readonly maxBytes: number;
+      readonly forMs: number;
+    }
+  /** Loses the messages of these types from a node to all others. */
   | {
       readonly type: "filter";
       readonly from: Target;

@@ -53,6 +53,7 @@ const FAMILIES = {
     "reset",
     "clog-clients",
     "pause-client",
+    "max-size",
   ],
   disk: [
     "disk-stall",
@@ -342,6 +343,8 @@ function drawNetworkAction(
       };
     case "echo":
       return { type, target, afterMs: rng.pick([50, timeoutMs, 3 * timeoutMs]), forMs };
+    case "max-size":
+      return { type, target, maxBytes: rng.pick([64, 200, 1400]), forMs: 3 * forMs };
     case "filter":
       return { type, from, messages: [rng.pick(FILTERED)], forMs };
     case "reset":
@@ -363,4 +366,6 @@ const FILTERED: readonly MessageType[] = [
   "InstallSnapshotResponse",
   "SnapshotChunk",
   "SnapshotChunkResponse",
+  "ReadIndex",
+  "ReadIndexResponse",
 ];

@@ -39,6 +39,7 @@ const ACTIONS: { readonly [Type in ActionType]: Extract<Action, { type: Type }> 
   partition: { type: "partition", side: 3, clients: true, forMs: 1000 },
   "one-way": { type: "one-way", side: 3, forMs: 1000 },
   cut: { type: "cut", from: "leader", to: "after-leader-1", forMs: 1000 },
+  "max-size": { type: "max-size", target: "leader", maxBytes: 64, forMs: 1000 },
   bridge: { type: "bridge", target: 2, forMs: 1000 },
   echo: { type: "echo", target: "leader", afterMs: 300, forMs: 1000 },
   ring: { type: "ring", forMs: 1000 },

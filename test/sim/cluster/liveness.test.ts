@@ -25,6 +25,7 @@ function withMachine(
     member: (place) => {
       const { stateMachine: machine, ...rest } = kvApplication.member(place);
       const original: StateMachine = {
+        name: machine.name,
         apply: (commands) => machine.apply(commands),
         query: (query, index) => machine.query(query, index),
         snapshot: () => machine.snapshot(),

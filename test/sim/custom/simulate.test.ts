@@ -266,7 +266,7 @@ describe("simulate finds bugs of a machine", () => {
     // In the run of this seed, a member restores a snapshot.
     const options = { ...SHORT, machine: () => new Stuck(), workload, seed: 1 };
     const { message } = await violationOf(options);
-    expect(message).toContain("never settles");
+    expect(message).toContain("look for a timer or I/O in the machine");
   });
 });
 
