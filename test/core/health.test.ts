@@ -29,6 +29,20 @@ function whileReceiving(network: Network, ms: number): void {
   }
 }
 
+/** Completes each write of each server after `writeMs`. */
+function withSlowDisks(network: Network, writeMs: number, forMs: number): void {
+  const startedAt = new Map<unknown, number>();
+  for (let now = 0; now < forMs; now += 1) {
+    for (const server of network.all()) {
+      const [write] = server.writes;
+      if (write === undefined) continue;
+      if (!startedAt.has(write)) startedAt.set(write, now);
+      if (now - (startedAt.get(write) ?? now) >= writeMs) server.finishWrite();
+    }
+    network.advance(1);
+  }
+}
+
 describe("rule 104: a leader needs progress, not only responses", () => {
   test.each<[string, (message: Message) => boolean]>([
     ["entries", entriesTo("bc")],
@@ -163,20 +177,6 @@ describe("rule 105: a leader hands over if its state machine hangs", () => {
 });
 
 describe("rule 106: timeouts grow while elections fail", () => {
-  /** Completes each write of each server after `writeMs`. */
-  function withSlowDisks(network: Network, writeMs: number, forMs: number): void {
-    const startedAt = new Map<unknown, number>();
-    for (let now = 0; now < forMs; now += 1) {
-      for (const server of network.all()) {
-        const [write] = server.writes;
-        if (write === undefined) continue;
-        if (!startedAt.has(write)) startedAt.set(write, now);
-        if (now - (startedAt.get(write) ?? now) >= writeMs) server.finishWrite();
-      }
-      network.advance(1);
-    }
-  }
-
   test.each([1.2, 2.5])(
     "two servers elect a leader that commits, if each write takes %d election timeouts",
     (timeouts) => {
