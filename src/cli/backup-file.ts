@@ -16,8 +16,8 @@ import { dirname, resolve } from "node:path";
 import { crc32 } from "node:zlib";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
-import { syncFolder } from "../util/folders.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../util/msgpack.ts";
+import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
 
 const FORMAT = "quorate-backup";
 const VERSION = 2;
@@ -43,7 +43,7 @@ export async function writeBackup(
 ): Promise<number> {
   const temporary = `${path}.${process.pid}.incomplete`;
   try {
-    const file = await open(temporary, "w");
+    const file = await open(temporary, "w", PRIVATE_FILE);
     let size = 0;
     try {
       let checksum = 0;

@@ -16,7 +16,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../errors.ts";
-import { createFolder, syncFolder } from "../util/folders.ts";
+import { createFolder, PRIVATE_FOLDER, syncFolder } from "../util/folders.ts";
 import { kvStore } from "../kv/store.ts";
 import type { KvStore } from "../kv/store.ts";
 import { levelTables } from "../tables/level.ts";
@@ -78,7 +78,7 @@ export async function* replaceData(
     await rm(incomplete, { recursive: true, force: true });
     await createFolder(resolve(incomplete));
     // Takes the place of the old state, which belongs to the old log.
-    await mkdir(join(incomplete, STATE));
+    await mkdir(join(incomplete, STATE), PRIVATE_FOLDER);
     yield;
     await build(incomplete);
     yield;
@@ -104,7 +104,7 @@ export async function finishReplacement(folder: string): Promise<boolean> {
 /** Moves the old data away and the new data to its place, beginning with the guard. Continues where it was interrupted. */
 async function* moveData(folder: string): AsyncGenerator<void> {
   const { complete, old } = placesIn(folder);
-  await mkdir(old, { recursive: true });
+  await mkdir(old, { recursive: true, mode: PRIVATE_FOLDER });
   const names = await readdir(complete);
   for (const name of names.toSorted((a, b) => Number(b === GUARD) - Number(a === GUARD))) {
     if (existsSync(join(folder, name))) {

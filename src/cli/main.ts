@@ -6,6 +6,9 @@
 
 import { runAndReport } from "./run.ts";
 
+// LevelDB has no option for the mode of its files.
+process.umask(0o077);
+
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   // The reader of the output has ended early, like `head` does.
   if (error.code === "EPIPE") process.exit(0);

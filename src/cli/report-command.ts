@@ -6,6 +6,7 @@ import { isRaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
+import { PRIVATE_FILE } from "../util/folders.ts";
 import { version } from "../util/version.ts";
 import { CLIENT_OPTIONS, clientOptions, fileFrom, parse } from "./arguments.ts";
 import { assertAbsent } from "./backup-file.ts";
@@ -40,7 +41,8 @@ export async function report(args: readonly string[]): Promise<number> {
   );
   const createdAt = new Date().toISOString();
   const content = { createdAt, version: version(), runtime: process.version, members };
-  await writeFile(path, `${JSON.stringify(content, undefined, 2)}\n`).catch((error: unknown) => {
+  const text = `${JSON.stringify(content, undefined, 2)}\n`;
+  await writeFile(path, text, { mode: PRIVATE_FILE }).catch((error: unknown) => {
     throw storageFailure(error, "cannot write the report");
   });
   print(`Wrote ${path}. It has the names and addresses of the members, but no keys and no values.`);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { systemClock } from "../interfaces/clock.ts";
 import type { Tables } from "../interfaces/tables.ts";
 import { folderPath, throwIfInvalid } from "../util/check-options.ts";
+import { PRIVATE_FOLDER } from "../util/folders.ts";
 import { durableTables } from "./durable.ts";
 import { levelFailure, openLevel } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
@@ -155,7 +156,7 @@ export class LevelTableStore implements TableStore {
     const names = (await readdir(this.#path)).filter((name) => DATABASE_FILE.test(name));
     const old = join(this.#path, OLD_DATABASE);
     const hasTables = names.some((name) => /\.(ldb|sst)$/.test(name));
-    if (hasTables) await mkdir(old, { recursive: true });
+    if (hasTables) await mkdir(old, { recursive: true, mode: PRIVATE_FOLDER });
     // The logs are the last ones. If this is interrupted, LevelDB could otherwise take the rest for a new database, and delete the tables.
     for (const name of names.toSorted((left, right) => Number(isLog(left)) - Number(isLog(right))))
       if (hasTables) await rename(join(this.#path, name), join(old, name));

@@ -4,6 +4,7 @@ import { closeSync, existsSync, openSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { getSystemErrorName } from "node:util";
+import { PRIVATE_FILE } from "./folders.ts";
 import { callLibc } from "./libc.ts";
 
 /** The file in the folder that is locked. It stays empty, and it is never removed. */
@@ -31,7 +32,7 @@ export function lockFolder(
   const file = join(path, LOCK_FILE);
   if (mode === "existing" && !existsSync(file)) return () => undefined;
   // Not a `FileHandle`: the garbage collector may close that.
-  const descriptor = openSync(file, mode === "create" ? "a" : "r");
+  const descriptor = openSync(file, mode === "create" ? "a" : "r", PRIVATE_FILE);
   let isLocked = false;
   try {
     isLocked = tryLock(descriptor);

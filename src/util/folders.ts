@@ -3,6 +3,10 @@
 import { mkdir, open, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 
+/** The modes of all files and folders that we create: other users of the machine must not read the data. */
+export const PRIVATE_FILE = 0o600;
+export const PRIVATE_FOLDER = 0o700;
+
 /** Makes the names in a folder durable. */
 export async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, "r");
@@ -29,7 +33,7 @@ export async function createFolder(path: string): Promise<void> {
     return;
   }
   if (parent !== path) await createFolder(parent);
-  await mkdir(path).catch(unlessThere);
+  await mkdir(path, PRIVATE_FOLDER).catch(unlessThere);
   await syncFolder(parent);
 }
 

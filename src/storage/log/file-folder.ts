@@ -8,7 +8,7 @@ import { RaftError, storageFailure } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { DiskUsage } from "../../interfaces/storage.ts";
 import { lockFolder } from "../../util/folder-lock.ts";
-import { createFolder, syncFolder } from "../../util/folders.ts";
+import { createFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
 import { WritePace } from "./write-pace.ts";
 
@@ -62,7 +62,7 @@ export class FileFolder implements LogFolder {
   }
 
   async create(name: string, size: number): Promise<void> {
-    const file = await open(join(this.#path, name), "w");
+    const file = await open(join(this.#path, name), "w", PRIVATE_FILE);
     try {
       const zeros = Buffer.alloc(Math.min(ZEROS, size));
       for (let at = 0; at < size; at += zeros.length)
