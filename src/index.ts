@@ -27,7 +27,7 @@ export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
 export type { JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied, ReadArguments } from "./interfaces/results.ts";
 export type { LeaderTask, LedCluster } from "./interfaces/leader-task.ts";
-export type { AppliedCommand, StateMachine } from "./interfaces/state-machine.ts";
+export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
 export type { Storage } from "./interfaces/storage.ts";
 export { MemoryNetwork, MemoryTransport } from "./transport/memory.ts";

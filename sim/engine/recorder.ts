@@ -215,6 +215,8 @@ export function textOf(message: PeerMessage): string {
       return `chunk ${message.chunk} of the snapshot at ${message.snapshot.lastIncluded.index}`;
     case "SnapshotChunkResponse":
       return `has ${message.next}`;
+    case "SpaceReport":
+      return message.level;
     case "StateRequest":
       return `needs the state at ${message.minIndex}`;
     case "ReadIndex":

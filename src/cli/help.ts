@@ -98,6 +98,8 @@ cluster adds it.
                             (default 500)
   --heartbeat MS            interval between the leader's heartbeats (default 50)
   --snapshot-entries N      number of log entries between two snapshots (default 200000)
+  --quota-mib N             refuse new data when the data folder is larger (default: almost half of the disk)
+  --reserve-mib N           refuse new data when less is free on the disk (default 256, or a third of a small disk)
   --check-invariants        check all invariants of the algorithm after every step, which is slow, and stop if one is
                             violated
   --stop-with-parent        for programs that start members: report events over the IPC channel, and stop when it closes

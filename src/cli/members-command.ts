@@ -194,17 +194,28 @@ function remarksOn(status: RemoteStatus, isLed: boolean): readonly string[] {
       ? []
       : ["", `A change is in progress: ${waitingFor}`, "To cancel it: quorate members cancel"]),
     ...known
-      .filter(({ stalled }) => stalled)
+      .filter(({ stalled, space }) => stalled && space !== "full" && space !== "exhausted")
       .flatMap((member) => [
         "",
         `${member.id} responds, but stores no entries. Check whether its disk hangs, and whether the network`,
         `between ${id} and ${member.id} loses large packets (MTU).`,
       ]),
+    ...sorted(known).flatMap(remarksOnSpace),
     ...silent.flatMap((member) => [
       "",
       `${member.id} does not respond. Start it again with its data. If the data is lost, start it with an empty folder, and then:`,
       `  quorate members replace ${member.id}`,
     ]),
+  ];
+}
+
+function remarksOnSpace({ id, learner, space = "ok" }: MemberStatus): readonly string[] {
+  if (space === "ok") return [];
+  const effect = learner ? "" : ", so the cluster refuses it";
+  const problem = space === "low" ? "is filling up" : `has no room for new data${effect}`;
+  return [
+    "",
+    `The disk of ${id} ${problem}. Delete data, or enlarge the disk. To see its space: quorate status`,
   ];
 }
 

@@ -8,6 +8,7 @@ import type { Transport } from "../interfaces/transport.ts";
 import { RaftNode } from "../node/node.ts";
 import type { MemberOptions } from "../node/options.ts";
 import { fileStorage } from "../storage/file-storage.ts";
+import type { FileStorageOptions } from "../storage/file-storage.ts";
 import { TcpTransport } from "../transport/tcp.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
 import { returnFreedMemory } from "../util/free-memory.ts";
@@ -34,6 +35,8 @@ const OPTIONS = {
   "election-timeout": { type: "string" },
   heartbeat: { type: "string" },
   "snapshot-entries": { type: "string" },
+  "quota-mib": { type: "string" },
+  "reserve-mib": { type: "string" },
   "check-invariants": { type: "boolean" },
   "stop-with-parent": { type: "boolean" },
   ...TLS_OPTIONS,
@@ -50,6 +53,7 @@ const WAITING_INTERVAL_MS = 1000;
 /** The parsed arguments. */
 export interface NodeSettings {
   readonly data: string;
+  readonly storage: FileStorageOptions;
   /** Address of the server for health checks. */
   readonly health: string | undefined;
   readonly stopWithParent: boolean;
@@ -119,6 +123,10 @@ export function settingsFrom(args: readonly string[]): NodeSettings {
   const [health] = values.health === undefined ? [] : addresses("health", values.health);
   return {
     data: required("data", values.data),
+    storage: {
+      quotaBytes: bytesFrom("quota-mib", values["quota-mib"], 8),
+      reserveBytes: bytesFrom("reserve-mib", values["reserve-mib"], 1),
+    },
     health,
     stopWithParent,
     transport: { listen: values.listen, tls: tlsFrom(values), insecure: values.insecure },
@@ -133,6 +141,12 @@ export function settingsFrom(args: readonly string[]): NodeSettings {
       tuning: { invariants: values["check-invariants"] === true ? "all" : "cheap" },
     },
   };
+}
+
+/** Parses a number of MiB. */
+function bytesFrom(name: string, text: string | undefined, min: number): number | undefined {
+  const mebibytes = integer(name, text, { min, max: 1e9 });
+  return mebibytes && mebibytes * 1024 * 1024;
 }
 
 /**
@@ -185,7 +199,7 @@ async function serve(
   const starting = RaftNode.start({
     ...options,
     ...storeIn(data),
-    storage: fileStorage(data),
+    storage: fileStorage(data, settings.storage),
     transport,
     logger,
   });

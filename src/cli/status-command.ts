@@ -9,9 +9,10 @@ import type { RemoteStatus } from "../client/status.ts";
 import type { RaftError } from "../errors.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
+import { sizeOf } from "../util/text.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { describeFailure, withCause } from "./failures.ts";
-import { print, sizeOf, table } from "./terminal.ts";
+import { print, table } from "./terminal.ts";
 
 /** The answer of an endpoint. */
 export type Report =
@@ -130,7 +131,13 @@ function rowOf(report: Report): readonly string[] {
 function decorate(line: string, report: Report | undefined): string {
   if (report === undefined) return styleText("bold", line);
   if ("error" in report) return styleText("red", `${line} (${describeFailure(report.error)})`);
-  const { role, waitingFor } = report.status;
+  const { role, waitingFor, space = "ok", disk } = report.status;
   if (waitingFor !== undefined) return styleText("yellow", `${line} (waits: ${waitingFor})`);
+  if (space === "low")
+    return styleText(
+      "yellow",
+      `${line} (room for only ${sizeOf(Math.max(0, disk?.roomBytes ?? 0))} more)`,
+    );
+  if (space !== "ok") return styleText("red", `${line} (no room for new data)`);
   return role === "leader" ? styleText("green", line) : line;
 }

@@ -17,6 +17,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_INVALID_COMMAND: "give up",
   RAFT_INVALID_OPTION: "give up",
   RAFT_TOO_LARGE: "give up",
+  RAFT_NO_SPACE: "give up",
   RAFT_QUERY_FAILED: "give up",
   RAFT_OVERLOADED: "wait",
   RAFT_REPLACED: "wait",

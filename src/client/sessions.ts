@@ -16,8 +16,13 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { stateMachineMethods } from "../interfaces/state-machine.ts";
-import type { AppliedCommand, DurableState, StateMachine } from "../interfaces/state-machine.ts";
+import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
+import type {
+  AppliedCommand,
+  DurableState,
+  FullDiskAdvice,
+  StateMachine,
+} from "../interfaces/state-machine.ts";
 import type { Table, Tables } from "../interfaces/tables.ts";
 import { loadWhenOpen } from "../tables/load-when-open.ts";
 import { memoryTables } from "../tables/memory.ts";
@@ -204,6 +209,13 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   encodeCommand(command: Uint8Array): Uint8Array {
     const payload = this.#machine.encodeCommand?.(command) ?? command;
     return encodeSessionCommand({ type: "plain", payload });
+  }
+
+  /** A client needs a session to delete something, and the number of sessions is limited. */
+  whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
+    const command = decodeSessionCommand(payload);
+    if (command === undefined) return "refuse";
+    return "payload" in command ? whenDiskIsFull(this.#machine, command.payload) : "accept";
   }
 
   query(query: Query, index?: LogIndex): Answer | Promise<Answer> {

@@ -2,7 +2,8 @@
 
 import type { LogIndex, Role, Term } from "../core/types.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import type { DiskUsage } from "../interfaces/storage.ts";
+import { SPACE_LEVELS } from "../interfaces/storage.ts";
+import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import { arrayFrom, malformed, naturalFrom } from "../util/msgpack.ts";
 import type { LeaderHint } from "../errors.ts";
 import { leaderHintFrom } from "./protocol.ts";
@@ -38,6 +39,8 @@ export interface RemoteStatus {
   readonly traffic?: Traffic | undefined;
   /** The space on the disk a few seconds ago. `undefined` if the node is older than this client, or does not measure it. */
   readonly disk?: DiskUsage | undefined;
+  /** The level of the space on the disk. `undefined` if `disk` is. */
+  readonly space?: SpaceLevel | undefined;
 }
 
 const ROLES: readonly Role[] = ["follower", "pre-candidate", "candidate", "leader"];
@@ -59,7 +62,7 @@ export function statusToArray(status: RemoteStatus): readonly unknown[] {
     status.waitingFor ?? null,
     status.clusterUid,
     traffic === undefined ? null : trafficToArray(traffic),
-    disk === undefined ? null : [disk.usedBytes, disk.freeBytes],
+    disk === undefined ? null : diskToArray(disk, status.space),
     status.stateMachine ?? null,
   ];
 }
@@ -95,7 +98,7 @@ export function statusFrom(value: unknown): RemoteStatus {
     lastIndex: naturalFrom(fields[9]),
     snapshotIndex: naturalFrom(fields[10]),
     traffic: trafficFrom(fields[13] ?? undefined),
-    disk: diskFrom(fields[14] ?? undefined),
+    ...diskFrom(fields[14] ?? undefined),
     stateMachine: typeof fields[15] === "string" ? fields[15] : undefined,
   };
 }
@@ -115,10 +118,24 @@ function trafficFrom(value: unknown): Traffic | undefined {
   };
 }
 
-function diskFrom(value: unknown): DiskUsage | undefined {
-  if (value === undefined) return undefined;
-  const [usedBytes, freeBytes] = arrayFrom(value);
-  return { usedBytes: naturalFrom(usedBytes), freeBytes: naturalFrom(freeBytes) };
+function diskToArray(disk: DiskUsage, space: SpaceLevel | undefined): readonly unknown[] {
+  return [disk.usedBytes, disk.freeBytes, disk.reserveBytes, disk.roomBytes, space ?? null];
+}
+
+function diskFrom(value: unknown): Pick<RemoteStatus, "disk" | "space"> {
+  const [usedBytes, freeBytes, reserveBytes, roomBytes, space] = arrayFrom(value ?? []);
+  if (typeof roomBytes !== "number") return { disk: undefined, space: undefined };
+  const disk = {
+    usedBytes: naturalFrom(usedBytes),
+    freeBytes: naturalFrom(freeBytes),
+    reserveBytes: naturalFrom(reserveBytes),
+    roomBytes,
+  };
+  return { disk, space: spaceFrom(space) };
+}
+
+function spaceFrom(value: unknown): SpaceLevel | undefined {
+  return SPACE_LEVELS.find((level) => level === value);
 }
 
 /** Converts members to plain data. */
@@ -132,6 +149,7 @@ export function membersToArray(members: readonly MemberStatus[]): readonly unkno
     // The time of a simulated clock can be a fraction.
     member.lastHeardMs === undefined ? null : Math.round(member.lastHeardMs),
     member.stalled,
+    member.space ?? null,
   ]);
 }
 
@@ -142,7 +160,7 @@ export function membersFrom(value: unknown): readonly MemberStatus[] {
 
 function memberFrom(value: unknown): MemberStatus {
   const fields = arrayFrom(value);
-  const [id, storeId, address, learner, entriesBehind, lastHeardMs, stalled] = fields;
+  const [id, storeId, address, learner, entriesBehind, lastHeardMs, stalled, space] = fields;
   const isValid =
     typeof id === "string" &&
     typeof storeId === "string" &&
@@ -157,6 +175,7 @@ function memberFrom(value: unknown): MemberStatus {
     entriesBehind: optionalNaturalFrom(entriesBehind),
     lastHeardMs: optionalNaturalFrom(lastHeardMs),
     stalled: stalled === true,
+    space: spaceFrom(space),
   };
 }
 

@@ -1,6 +1,7 @@
 /** The members of a cluster and changes of them, as programs and people see them: with names instead of ids. */
 
 import type { LogIndex } from "../core/types.ts";
+import type { SpaceLevel } from "./storage.ts";
 
 /** A member of the cluster. */
 export interface MemberStatus {
@@ -20,6 +21,8 @@ export interface MemberStatus {
    * packets do not reach it, or its disk hangs. Only the leader knows it; other members say `false`.
    */
   readonly stalled: boolean;
+  /** The level of the space on its disk. Only the leader knows it, and only if the member has reported it lately. */
+  readonly space?: SpaceLevel | undefined;
 }
 
 /** A member to add. */

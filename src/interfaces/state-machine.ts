@@ -67,6 +67,29 @@ export interface StateMachine<Result = unknown, Query = unknown, Answer = unknow
    * `RAFT_INVALID_COMMAND`.
    */
   encodeCommand?(command: Uint8Array): Uint8Array;
+  /**
+   * Says whether the leader accepts a command although a disk is full. `payload` is what `apply` would receive. Only the leader calls
+   * it, and only if space is low. By default, commands of up to 1 KiB use the reserve, because they may delete something, and longer
+   * ones are refused. If it throws, the command is rejected with `RAFT_INVALID_COMMAND`.
+   */
+  whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
+}
+
+/** The treatment of a command while the disk of a voter has no room for new data. */
+export type FullDiskAdvice =
+  /** The command does not make the state larger. */
+  | "accept"
+  /** The command adds data, but it ends work that has begun. It is refused only when three quarters of the reserve are in use. */
+  | "use-reserve"
+  /** The command is rejected with `RAFT_NO_SPACE`. */
+  | "refuse";
+
+/** Asks `machine.whenDiskIsFull`, or returns the default. */
+export function whenDiskIsFull(
+  machine: Pick<StateMachine, "whenDiskIsFull">,
+  payload: Uint8Array,
+): FullDiskAdvice {
+  return machine.whenDiskIsFull?.(payload) ?? (payload.length <= 1024 ? "use-reserve" : "refuse");
 }
 
 /**
@@ -98,9 +121,25 @@ export interface DurableState {
    * much, or if many commands change the same data.
    */
   unflushedBytes?(commandBytes: number): number;
+  /**
+   * Returns the space of deleted data to the file system, while commands are applied and flushed. The node calls it every few seconds,
+   * after the last call has settled. `close` must end it soon.
+   */
+  reclaim?(effort: ReclaimEffort): Promise<void>;
+  /**
+   * Deletes the state and returns its space: after a crash, `open` finds the whole state or none. The node calls it just before
+   * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.
+   */
+  discard?(): Promise<void>;
   /** Waits for running operations and releases all resources. What was not flushed may be lost. */
   close(): Promise<void>;
 }
+
+/**
+ * The amount of work that `DurableState.reclaim` should do. `"usual"`: it must not slow down the member. `"urgent"`: space is low. `"thorough"`:
+ * the disk is full, so even small gains are worth much work.
+ */
+export type ReclaimEffort = "usual" | "urgent" | "thorough";
 
 /** The state of a state machine at one log index. */
 export interface CapturedState {

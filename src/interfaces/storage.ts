@@ -29,7 +29,20 @@ export interface DiskUsage {
   readonly usedBytes: number;
   /** Space that is left on the disk. */
   readonly freeBytes: number;
+  /** Space that new data must leave free, for the log, for deletes and for compactions. */
+  readonly reserveBytes: number;
+  /** Space that new data may still take. Negative if a part of the reserve is in use. */
+  readonly roomBytes: number;
 }
+
+/** The levels of `SpaceLevel`. Their positions are part of the messages between members. */
+export const SPACE_LEVELS = ["ok", "low", "full", "exhausted"] as const;
+
+/**
+ * The level of the space on a disk. `"low"` is a warning. While a voter is `"full"`, the cluster refuses new data with `RAFT_NO_SPACE`.
+ * `"exhausted"`: three quarters of the reserve are in use, too.
+ */
+export type SpaceLevel = (typeof SPACE_LEVELS)[number];
 
 /** A range of log entries to read. */
 export interface EntryRange {
@@ -58,7 +71,10 @@ export interface EntryRange {
  * Neither side changes bytes after passing them to the other.
  */
 export interface Storage {
-  /** The space on the disk when it was last measured, for the status of the member. Optional. */
+  /**
+   * The space on the disk when it was last measured, as a new object after each change. Optional, but without it the cluster does not
+   * refuse new data before this disk is full.
+   */
   readonly diskUsage?: DiskUsage | undefined;
 
   /**

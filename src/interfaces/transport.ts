@@ -5,6 +5,7 @@ import type { Message } from "../core/message.ts";
 import type { LogIndex, NodeId, SnapshotMeta, Term } from "../core/types.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
+import type { SpaceLevel } from "./storage.ts";
 
 /** Part of a snapshot for a follower (InstallSnapshot, figure 13). The node handles it without the core. */
 export interface SnapshotChunk {
@@ -45,6 +46,20 @@ export interface StateRequest {
   readonly minIndex: LogIndex;
 }
 
+/** Tells the leader how much space the sender has on its disk. */
+export interface SpaceReport {
+  readonly type: "SpaceReport";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly term: Term;
+  readonly level: SpaceLevel;
+  /** Number of bytes of commands after `lastApplied` that the sender can take, whatever they are. */
+  readonly windowBytes: number;
+  readonly lastApplied: LogIndex;
+  /** Whether a snapshot has not fit on the disk a short time ago. The leader then sends none. */
+  readonly refusesSnapshots: boolean;
+}
+
 /**
  * The state of a member without a cluster, and the answer to it (see `core/founding.ts`). The only message whose `to` can be a
  * name without a store id: members do not know each other's disks yet.
@@ -56,9 +71,9 @@ export interface FoundingMessage {
   readonly state: FoundingState;
 }
 
-/** Any message from one member to another: those of the core, the transfer of snapshots, and founding. */
+/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, and founding. */
 export type PeerMessage =
-  Message | SnapshotChunk | SnapshotChunkResponse | StateRequest | FoundingMessage;
+  Message | SnapshotChunk | SnapshotChunkResponse | StateRequest | SpaceReport | FoundingMessage;
 
 /** The introduction of a member when a connection is opened. */
 export interface PeerIdentity {

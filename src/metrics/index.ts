@@ -65,6 +65,11 @@ export class Metrics {
     "quorate_disk_free_bytes",
     "Space that is left on the disk of the member.",
   );
+  readonly #room = new Metric(
+    "gauge",
+    "quorate_disk_room_bytes",
+    "Space that new data may still take on the disk of the member. At 0, the cluster refuses new data.",
+  );
   readonly #snapshots = new Metric(
     "counter",
     "quorate_snapshots_total",
@@ -102,7 +107,8 @@ export class Metrics {
       this.#syncs.observe(labels, durationMs / 1000);
       this.#written.add(labels, bytes);
     },
-    "quorate:disk": ({ member, usedBytes, freeBytes }) => {
+    "quorate:disk": ({ member, usedBytes, freeBytes, roomBytes }) => {
+      this.#room.set({ member }, roomBytes);
       this.#used.set({ member }, usedBytes);
       this.#free.set({ member }, freeBytes);
     },
@@ -130,6 +136,7 @@ export class Metrics {
       this.#written,
       this.#used,
       this.#free,
+      this.#room,
       this.#snapshots,
       this.#retries,
       this.#disconnects,

@@ -42,6 +42,8 @@ export interface ApplierOptions<Result> {
   readonly receiveState: (minIndex: LogIndex) => Promise<ReceivedState | undefined>;
   /** Returns a promise if the next commands, or the flush of a restored state, must wait for it. */
   readonly pause?: () => Promise<unknown> | undefined;
+  /** Returns whether the disk has room for the state of a received snapshot, next to the present state. */
+  readonly hasRoomToRestore?: () => boolean;
 }
 
 export class Applier<Result> {
@@ -155,6 +157,8 @@ export class Applier<Result> {
   async #repair(id: string, index: LogIndex): Promise<void> {
     const { storage, maxBytes, receiveState } = this.#options;
     if ((await storage.readChunk(id, 0)) !== undefined) {
+      if (this.#options.hasRoomToRestore?.() === false)
+        await this.#options.machine.durable?.discard?.();
       await this.#restore({ id, index });
       return await this.#flush();
     }

@@ -5,8 +5,10 @@ import type { Input } from "../core/ready.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
 import type { ChunkSource } from "./chunk-source.ts";
 import type { Settings } from "./options.ts";
+import type { Space } from "./space.ts";
 
 export interface NodeContext extends Settings {
+  readonly space: Space;
   /** Queues a report of the node itself for the core's next turn. */
   readonly report: (input: Input) => void;
   /** Queues a peer's message for the core's next turn, unless too many wait. */

@@ -44,6 +44,7 @@ import { Proposals, refusalError } from "./proposals.ts";
 import { Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots.ts";
+import { Space } from "./space.ts";
 
 export interface DriverHooks {
   /** Called after each turn and each `apply`, with the start of the turn. The state does not change at any other time. */
@@ -55,6 +56,7 @@ export interface DriverHooks {
 export class Driver<Result, Query, Answer> {
   readonly raft: Raft;
   readonly members: Members;
+  readonly space: Space;
   readonly proposals: Proposals<Result>;
   /** Number of turns so far. An input that is reported now is handled by the next turn. */
   turns = 0;
@@ -91,6 +93,7 @@ export class Driver<Result, Query, Answer> {
     this.#hooks = hooks;
     this.raft = Raft.open(raft, stored, clock.now());
     this.#inbox = new Inbox(limits);
+    this.space = new Space(settings);
     this.#applier = new Applier({
       machine: stateMachine,
       storage,
@@ -98,12 +101,14 @@ export class Driver<Result, Query, Answer> {
       index: stateIndex,
       receiveState: (minIndex) => this.#snapshots.receiveState(minIndex, this.raft.state),
       pause: () => this.#snapshots.pause,
+      hasRoomToRestore: () => this.#snapshots.hasRoomToRestore,
     });
     this.proposals = new Proposals(limits);
     this.#captures = new Captures(stateMachine);
     this.#reads = new Reads(this.#captures, limits.maxReads, hooks.onFailure);
     const context: NodeContext = {
       ...settings,
+      space: this.space,
       report: (input) => this.report(input),
       deliver: (message) => this.#deliver(message),
       onPeer: (peer) => this.onPeer(peer),
@@ -157,7 +162,10 @@ export class Driver<Result, Query, Answer> {
 
   /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
   submit(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): number {
-    const ticket = this.unavailableError ?? this.proposals.add(command, handler, requestId);
+    const ticket =
+      this.unavailableError ??
+      this.space.refusalOf(command) ??
+      this.proposals.add(command, handler, requestId);
     if (typeof ticket === "number") {
       this.#wantTurn();
       return ticket;
@@ -196,6 +204,10 @@ export class Driver<Result, Query, Answer> {
         return this.#snapshots.onChunkResponse(message);
       case "StateRequest":
         return this.#snapshots.onStateRequest(message, this.raft.state);
+      case "SpaceReport":
+        return this.space.onReport(message, this.raft.state);
+      case "AppendEntries":
+        return this.space.canAppend(message.entries) ? this.#deliver(message) : undefined;
       case "InstallSnapshot":
         // Only this member's `SnapshotReceiver` creates these, after the last chunk.
         return undefined;
@@ -319,6 +331,8 @@ export class Driver<Result, Query, Answer> {
     this.#observe(now);
     this.#carryOut(ready);
     this.#snapshots.settle(raft.state);
+    this.space.onTurn(raft.state, this.#snapshots.isReceiving(raft.state));
+    if (!this.#applying) this.#snapshots.onIdle(this.#applier.index, raft.state);
     this.#armTimer(now);
     this.#hooks.onTurn(now);
   }

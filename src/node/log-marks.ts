@@ -3,6 +3,7 @@
  */
 
 import type { Entry, LogIndex } from "../core/types.ts";
+import { ENTRY_HEADER_BYTES } from "../util/entry-codec.ts";
 import type { SnapshotPolicy } from "./options.ts";
 
 /** There is a mark after so many entries, or after an eighth of `keepBytes`, whichever comes first. */
@@ -70,6 +71,13 @@ export class LogMarks {
     this.#forget();
     const byBytes = this.#marks[0]?.index ?? this.#index;
     return Math.max(0, this.#index - this.#policy.keepEntries, byBytes);
+  }
+
+  /** The lowest index after which the log has at most about `maxBytes`, including the headers of its entries. */
+  within(maxBytes: number): LogIndex {
+    const sizeAfter = ({ index, bytes }: Mark): number =>
+      this.#bytes - bytes + (this.#index - index) * ENTRY_HEADER_BYTES;
+    return this.#marks.find((mark) => sizeAfter(mark) <= maxBytes)?.index ?? this.#index;
   }
 
   #mark(): void {

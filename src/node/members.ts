@@ -194,7 +194,11 @@ export class Members {
   }
 
   /** Describes the members of a configuration for users. `peers` is what the leader knows about the others. */
-  list(configuration: Configuration, peers: readonly PeerStatus[]): readonly MemberStatus[] {
+  list(
+    configuration: Configuration,
+    peers: readonly PeerStatus[],
+    spaceOf?: (id: NodeId) => MemberStatus["space"],
+  ): readonly MemberStatus[] {
     return membersOf(configuration).map(({ id, address }) => {
       const peer = peers.find((each) => each.id === id);
       return {
@@ -205,6 +209,7 @@ export class Members {
         entriesBehind: peer?.entriesBehind,
         lastHeardMs: peer?.lastHeardMs,
         stalled: peer?.stalled ?? false,
+        space: spaceOf?.(id),
       };
     });
   }

@@ -151,8 +151,8 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
    * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied.
    *
    * Rejects with a `RaftError`. If its `outcome` is `"rejected"`, the command has no effect, now or later: `RAFT_NOT_LEADER`,
-   * `RAFT_NOT_ADMITTED` if this member has no cluster yet, `RAFT_OVERLOADED`, `RAFT_TOO_LARGE`, `RAFT_REPLACED`, `RAFT_STOPPED`,
-   * `RAFT_ABORTED`. If it is `"unknown"`, the command can still be applied: `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED`,
+   * `RAFT_NOT_ADMITTED` if this member has no cluster yet, `RAFT_OVERLOADED`, `RAFT_TOO_LARGE`, `RAFT_NO_SPACE`, `RAFT_REPLACED`,
+   * `RAFT_STOPPED`, `RAFT_ABORTED`. If it is `"unknown"`, the command can still be applied: `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED`,
    * `RAFT_STOPPED`. If the node stops because of an error, calls reject with the code of that error and either outcome.
    */
   propose(command: Uint8Array, options: CallOptions = {}): Promise<Applied<Result>> {

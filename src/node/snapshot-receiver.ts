@@ -5,6 +5,7 @@
 
 import type { InstallSnapshot } from "../core/message.ts";
 import type { LogIndex, Term } from "../core/types.ts";
+import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import type { SnapshotChunk, Transport } from "../interfaces/transport.ts";
 import type { NodeContext } from "./context.ts";
 
@@ -18,6 +19,8 @@ export interface ReceiverOptions {
   readonly onComplete: (message: InstallSnapshot) => void;
   /** Removes the chunks of an incomplete snapshot that is no longer needed. */
   readonly drop: (id: string) => void;
+  /** Returns whether the disk has room for a snapshot of which so many bytes have arrived. */
+  readonly hasRoomFor?: (bytes: number) => boolean;
 }
 
 interface Incoming {
@@ -31,6 +34,8 @@ interface Incoming {
 }
 
 export class SnapshotReceiver {
+  /** Size in bytes of the chunks of the last snapshot so far. */
+  receivedBytes = 0;
   readonly #context: Context;
   readonly #options: ReceiverOptions;
   #incoming: Incoming | undefined;
@@ -39,6 +44,11 @@ export class SnapshotReceiver {
   constructor(context: Context, options: ReceiverOptions) {
     this.#context = context;
     this.#options = options;
+  }
+
+  /** Whether a snapshot is incomplete. */
+  get isBusy(): boolean {
+    return this.#incoming?.isComplete === false;
   }
 
   /** Handles a chunk of the current term with entries that this member does not have. */
@@ -56,6 +66,8 @@ export class SnapshotReceiver {
     const incoming = this.#incoming;
     if (incoming?.id !== id) return this.#respond(message, 0);
     if (chunk !== incoming.next) return this.#respond(message, incoming.next);
+    this.receivedBytes = chunk * MAX_CHUNK_BYTES + message.data.length;
+    if (this.#options.hasRoomFor?.(this.receivedBytes) === false) return this.#discard();
 
     this.#isWriting = true;
     this.#context.track(this.#write(message, incoming));

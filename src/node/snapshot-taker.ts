@@ -14,6 +14,7 @@ import type { NodeContext } from "./context.ts";
 import { applyError } from "./failures.ts";
 import { LogMarks } from "./log-marks.ts";
 import type { Mark } from "./log-marks.ts";
+import { isFull } from "./space.ts";
 
 /**
  * After a snapshot of more than 1 MiB, the next one is taken when the log has grown by four times its size. So snapshots are
@@ -35,6 +36,14 @@ const MAX_UNFLUSHED_BYTES: number = 8 * MAX_FLUSH_BYTES;
  * could write at full speed.
  */
 const MIN_FLUSH_SHARE = 0.5;
+
+/**
+ * Deletes free no space until they are in a snapshot or flushed, and they are small. So a durable state is also flushed after so many
+ * milliseconds: usually, and when space is low. Another state is only written when the disk is full, because all of it is written.
+ */
+const FLUSH_MS = 15_000;
+const URGENT_FLUSH_MS = 1000;
+const URGENT_SNAPSHOT_MS = 5000;
 
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
@@ -63,11 +72,15 @@ export class SnapshotTaker {
   /** The flush in progress. */
   #flushing: Promise<unknown> | undefined;
   #stopped = false;
+  /** When the last snapshot has ended, and whether it was abandoned because the disk had no room. */
+  #endedAt: number;
+  #lackedRoom = false;
 
   constructor(context: NodeContext) {
     this.#context = context;
     this.#marks = new LogMarks(context.snapshot);
     this.#flushShare = this.#randomShare();
+    this.#endedAt = context.clock.now();
   }
 
   /**
@@ -101,21 +114,47 @@ export class SnapshotTaker {
     this.onRestoring();
   }
 
+  /** Counts applied entries. */
+  onApplied(entries: readonly Entry[]): void {
+    for (const entry of entries) this.#marks.add(entry);
+  }
+
   /**
-   * Counts applied entries, and takes a snapshot if one is due. Resolves with the input for the core, or with `undefined` if
+   * Takes a snapshot if one is due. `last` is the last applied entry. Resolves with the input for the core, or with `undefined` if
    * the snapshot was abandoned. `compactTo` returns the last index that compaction may remove, at most the given one.
    */
-  onApplied(
-    entries: readonly Entry[],
+  takeIfDue(
+    last: Pick<Entry, "index" | "time">,
     stateIndex: LogIndex,
     compactTo: (cut: LogIndex) => LogIndex,
   ): Promise<SnapshotTaken | undefined> | undefined {
-    for (const entry of entries) this.#marks.add(entry);
-    const last = entries.at(-1);
     // A durable state can be ahead of these entries after a restart.
-    if (last === undefined || last.index < stateIndex) return undefined;
+    if (last.index < stateIndex) return undefined;
     if (this.#taking !== undefined || !this.#isDue()) return undefined;
-    return this.#take(last, compactTo(this.#marks.cut()));
+    return this.#take(last, compactTo(this.#cut()));
+  }
+
+  /** With little space, the log keeps fewer old entries, but still those that a follower is about to get. */
+  #cut(): LogIndex {
+    const { space } = this.#context;
+    const usual = this.#marks.cut();
+    if (!space.isMeasured) return usual;
+    return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
+  }
+
+  /** Whether the space on the disk calls for a snapshot. */
+  #savesSpace(entries: number): boolean {
+    const { space, stateMachine } = this.#context;
+    if (!space.isMeasured || entries === 0) return false;
+    const bytes = this.#commandBytes + entries * ENTRY_HEADER_BYTES;
+    if (bytes >= this.#flushShare * space.logBytes) return true;
+    if (stateMachine.durable === undefined)
+      return isFull(space.level) && this.#ageMs >= URGENT_SNAPSHOT_MS;
+    return this.#ageMs >= this.#flushShare * (space.level === "ok" ? FLUSH_MS : URGENT_FLUSH_MS);
+  }
+
+  get #ageMs(): number {
+    return this.#context.clock.now() - this.#endedAt;
   }
 
   /** Size in bytes of all entries so far. Only differences are meaningful. */
@@ -141,6 +180,8 @@ export class SnapshotTaker {
   #isDue(): boolean {
     const { snapshot, stateMachine } = this.#context;
     const entries = this.#marks.end.index - this.#taken.index;
+    if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
+    if (this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
     const share = durable === undefined ? 1 : this.#flushShare;
@@ -154,9 +195,14 @@ export class SnapshotTaker {
     return bytes + entries * ENTRY_HEADER_BYTES >= EXPANSION_FACTOR * this.#size;
   }
 
-  async #take({ index, time }: Entry, compactTo: LogIndex): Promise<SnapshotTaken | undefined> {
+  async #take(
+    { index, time }: Pick<Entry, "index" | "time">,
+    compactTo: LogIndex,
+  ): Promise<SnapshotTaken | undefined> {
+    const former = this.#taken;
     this.#taken = this.#marks.end;
-    const { stateMachine, storage } = this.#context;
+    this.#lackedRoom = false;
+    const { stateMachine, storage, space, clock } = this.#context;
     const id = snapshotId(index, this.#context);
     const taking = { isWanted: true };
     this.#taking = taking;
@@ -172,6 +218,11 @@ export class SnapshotTaker {
       let size = 0;
       // The first step captures the state before any other command is applied.
       for await (const bytes of inChunks(this.#capture(index, taking))) {
+        if (taking.isWanted && !space.hasRoomFor(bytes.length, "a snapshot")) {
+          taking.isWanted = false;
+          this.#lackedRoom = true;
+          this.#taken = former;
+        }
         if (!taking.isWanted) break;
         await storage.stageChunk(id, chunk++, bytes);
         size += bytes.length;
@@ -185,6 +236,7 @@ export class SnapshotTaker {
     } finally {
       this.#taking = undefined;
       this.#flushing = undefined;
+      this.#endedAt = clock.now();
     }
     return { type: "snapshotTaken", id, index, time, compactTo };
   }

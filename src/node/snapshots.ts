@@ -36,6 +36,8 @@ interface Transfer {
   readonly request: SendSnapshot | undefined;
   /** `undefined` until the state is captured. */
   sender: SnapshotSender | undefined;
+  /** Whether the other member has no room. Nothing is captured then, because a captured state keeps deleted data on this disk. */
+  readonly isPostponed: boolean;
 }
 
 /** A follower that needs the entries after a snapshot. */
@@ -64,6 +66,8 @@ export class Snapshots {
   #applied: { readonly index: LogIndex; readonly time: number } = { index: 0, time: 0 };
   /** The snapshot that the state machine is restoring. */
   #restoring: string | undefined;
+  /** The last snapshot that was received completely. */
+  #receivedId: string | undefined;
 
   constructor(context: NodeContext, { id }: SnapshotMeta) {
     this.#context = context;
@@ -74,6 +78,7 @@ export class Snapshots {
     this.#receiver = new SnapshotReceiver(context, {
       onComplete: (message) => this.#onComplete(message),
       drop: (dropped) => this.#drop(dropped),
+      hasRoomFor: (bytes) => context.space.canReceive(bytes),
     });
   }
 
@@ -176,7 +181,34 @@ export class Snapshots {
    */
   onApplied(entries: readonly Entry[], stateIndex: LogIndex, state: Readonly<RaftState>): void {
     this.#applied = entries.at(-1) ?? this.#applied;
-    const taking = this.#taker.onApplied(entries, stateIndex, (cut) => this.#keepFor(state, cut));
+    this.#taker.onApplied(entries);
+    if (entries.length > 0) this.#takeIfDue(stateIndex, state);
+  }
+
+  /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
+  onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
+    if (this.#context.space.isMeasured && isCurrent) this.#takeIfDue(stateIndex, state);
+  }
+
+  /** Whether a snapshot of another member takes up space next to the state of this one. */
+  isReceiving({ snapshot }: Readonly<RaftState>): boolean {
+    const isDurable = this.#context.stateMachine.durable !== undefined;
+    // Until the next flush, the storage keeps the chunks.
+    return this.#receiver.isBusy || (isDurable && snapshot.id === this.#receivedId);
+  }
+
+  /** Whether the disk has room for the state in the last received snapshot. After a restart, it can be as large as the folder. */
+  get hasRoomToRestore(): boolean {
+    const usage = this.#context.storage.diskUsage;
+    const bytes = this.#receiver.receivedBytes || (usage?.usedBytes ?? 0);
+    return usage === undefined || usage.freeBytes > bytes + usage.reserveBytes / 2;
+  }
+
+  #takeIfDue(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    const taking = this.#taker.takeIfDue(this.#applied, stateIndex, (cut) =>
+      this.#keepFor(state, cut),
+    );
     if (taking === undefined) return;
     const { track, report } = this.#context;
     const reported = taking.then((input) => {
@@ -206,7 +238,8 @@ export class Snapshots {
       const wanted = state.leadership?.progress.get(peer)?.snapshot;
       const isWanted =
         request === undefined ? term === state.currentTerm : wanted?.id === request.snapshot.id;
-      if (!isWanted) this.#end(transfer);
+      if (!isWanted || transfer.isPostponed !== this.#context.space.refusesSnapshots(peer))
+        this.#end(transfer);
     }
     this.#lostState.onTurn(state);
     if (this.waitingFor === undefined) this.#receiver.settle(state.commitIndex);
@@ -231,10 +264,12 @@ export class Snapshots {
     source: ChunkSource | undefined,
   ): void {
     const former = this.#transfers.get(peer);
-    const transfer: Transfer = { peer, term, request, sender: undefined };
+    const isPostponed = this.#context.space.refusesSnapshots(peer);
+    const transfer: Transfer = { peer, term, request, sender: undefined, isPostponed };
     // Replaced first, so that its end is not reported: the core has just asked for another snapshot.
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
+    if (isPostponed) return source?.close();
     const start = (found: ChunkSource | undefined): void => {
       if (this.#transfers.get(peer) !== transfer) return found?.close();
       if (found === undefined) return this.#onEnd(transfer, false);
@@ -254,6 +289,7 @@ export class Snapshots {
   #onComplete(message: InstallSnapshot): void {
     const { snapshot } = message;
     this.#kept.add(snapshot.id);
+    this.#receivedId = snapshot.id;
     if (!this.#lostState.wants(snapshot)) return this.#context.report({ type: "message", message });
     // Not for the core: the sender need not be the leader.
     this.#restoring = snapshot.id;

@@ -7,7 +7,7 @@ import type { RaftState } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import type { DiskUsage } from "../interfaces/storage.ts";
+import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Driver } from "./driver.ts";
 import { whyNoLeader } from "./health.ts";
 import { describeObstacle } from "./members.ts";
@@ -33,10 +33,15 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly leaderHint: LeaderHint | undefined;
   /** The space on the disk a few seconds ago. `undefined` if the storage does not measure it. */
   readonly disk: DiskUsage | undefined;
+  /** The level of the space on the disk. `undefined` if the storage does not measure it. */
+  readonly space: SpaceLevel | undefined;
 }
 
 export function statusOf(
-  driver: Pick<Driver<never, never, never>, "raft" | "members" | "leaderHint" | "waitingFor">,
+  driver: Pick<
+    Driver<never, never, never>,
+    "raft" | "space" | "members" | "leaderHint" | "waitingFor"
+  >,
   {
     address,
     clusterId,
@@ -56,7 +61,7 @@ export function statusOf(
     clusterUid: configuration.clusterUid,
     stateMachine: stateMachineName,
     address,
-    members: driver.members.list(configuration, peers),
+    members: driver.members.list(configuration, peers, (id) => driver.space.levelOf(id)),
     waitingFor:
       driver.waitingFor ??
       whyNoLeader(driver.raft.state) ??
@@ -64,6 +69,7 @@ export function statusOf(
       (isOutside(driver.raft.state) ? `add ${name} to the cluster` : undefined),
     leaderHint: driver.leaderHint,
     disk: storage.diskUsage,
+    space: storage.diskUsage && driver.space.level,
   };
 }
 

@@ -16,7 +16,7 @@ import { LogStorage } from "./log/storage.ts";
 export interface FileStorageOptions {
   /**
    * Size of each file of the log in bytes. The files are filled with zeros when they are created, and are reused. From 64 KiB to
-   * 1 GiB, default 16 MiB.
+   * 1 GiB, default 16 MiB. With less than 512 MiB of space, the files are smaller.
    */
   readonly segmentBytes?: number | undefined;
   /**
@@ -26,11 +26,23 @@ export interface FileStorageOptions {
    * responds. Use `false` if a disk must never block the process. Only on Linux. Default `true`.
    */
   readonly inlineWrites?: boolean | undefined;
+  /**
+   * The cluster refuses new data with `RAFT_NO_SPACE` when fewer bytes are free on the disk. Minimum 1 MiB. Default 256 MiB, or a third
+   * of a smaller disk, or two thirds of a smaller `quotaBytes`.
+   */
+  readonly reserveBytes?: number | undefined;
+  /**
+   * The cluster also refuses new data when the files in the folder have more bytes. Minimum 8 MiB. Default: almost half of the disk,
+   * because a member that receives a snapshot has the state twice for a while.
+   */
+  readonly quotaBytes?: number | undefined;
 }
 
 const rules: Rules<keyof FileStorageOptions> = {
   segmentBytes: integer(64 * 1024, 1024 * 1024 * 1024),
   inlineWrites: trueOrFalse,
+  reserveBytes: integer(1024 * 1024),
+  quotaBytes: integer(8 * 1024 * 1024),
 };
 
 /**
@@ -44,6 +56,6 @@ const rules: Rules<keyof FileStorageOptions> = {
 export function fileStorage(folder: string, options: FileStorageOptions = {}): Storage {
   throwIfInvalid(folderPath("folder", folder));
   checkOptions(options, rules);
-  const { segmentBytes = 16 * 1024 * 1024, inlineWrites = true } = options;
-  return new LogStorage(new FileFolder(folder, { inlineWrites }), { segmentBytes });
+  const { segmentBytes = 16 * 1024 * 1024, inlineWrites = true, ...limits } = options;
+  return new LogStorage(new FileFolder(folder, { inlineWrites }), { ...limits, segmentBytes });
 }

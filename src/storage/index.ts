@@ -5,6 +5,7 @@ export type { FileStorageOptions } from "./file-storage.ts";
 export { emptySnapshot, MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 export type {
   DiskUsage,
+  SpaceLevel,
   EntryRange,
   OpenedStorage,
   Storage,

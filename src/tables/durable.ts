@@ -17,7 +17,7 @@ import { crc32 } from "node:zlib";
 import type { LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { DurableState } from "../interfaces/state-machine.ts";
+import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../util/msgpack.ts";
 import { readingSnapshot } from "../util/snapshot-stream.ts";
@@ -139,6 +139,19 @@ class DurableTables implements Tables, DurableState {
     await readingSnapshot(this.#restore(generation, chunks));
     this.#generation = generation;
     for (const table of this.#tables.values()) table.reset();
+  }
+
+  async reclaim(effort: ReclaimEffort): Promise<void> {
+    await this.#store.reclaim?.(effort);
+  }
+
+  /** Makes an empty generation current, as the state at index 0. */
+  async discard(): Promise<void> {
+    await this.#flushing;
+    this.#generation = this.#number + 1;
+    for (const table of this.#tables.values()) table.reset();
+    await this.#flush({ index: 0, generation: this.#generation }, []);
+    await this.#clearing;
   }
 
   async close(): Promise<void> {

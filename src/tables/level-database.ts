@@ -1,6 +1,6 @@
 /** Opens LevelDB databases (npm package `level`), and converts their errors. */
 
-import { realpath } from "node:fs/promises";
+import { realpath, statfs } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Level } from "level";
 import { cannotLoad, isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
@@ -8,10 +8,13 @@ import { lockFolder } from "../util/folder-lock.ts";
 import { createFolder } from "../util/folders.ts";
 import { checkDatabaseFiles } from "./level-files.ts";
 
+const MIB = 1024 * 1024;
+
 /** The types of `level` lack these methods, because they do not exist in browsers. */
 type Database = Level<string, Uint8Array> & {
-  approximateSize(start: string, end: string): Promise<number>;
-  compactRange(start: string, end: string): Promise<void>;
+  approximateSize<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<number>;
+  compactRange<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<void>;
+  getProperty(name: string): string;
 };
 
 /** An open database in a locked folder. */
@@ -40,13 +43,21 @@ export async function openLevel(
     });
     await prepare();
     // LevelDB takes a lock of its own, which excludes older versions. Within one process it compares only the names.
-    const database = new level.Level(await realpath(path), options) as Database;
+    const settings = { ...(await sizesFor(path)), ...options };
+    const database = new level.Level(await realpath(path), settings) as Database;
     await database.open();
     return { database, unlock };
   } catch (error) {
     unlock?.();
     throw openFailure(error, path);
   }
+}
+
+/** A compaction needs room for up to 25 files, so they are smaller on a small disk. */
+async function sizesFor(path: string): Promise<object> {
+  const { bavail, bsize } = await statfs(path);
+  const isSmall = bavail * bsize < 512 * MIB;
+  return isSmall ? { writeBufferSize: MIB, maxFileSize: MIB } : {};
 }
 
 /** Converts an error of an open database. */

@@ -3,6 +3,7 @@
 import { mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { systemClock } from "../interfaces/clock.ts";
+import type { ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { Tables } from "../interfaces/tables.ts";
 import { folderPath, throwIfInvalid } from "../util/check-options.ts";
 import { PRIVATE_FOLDER } from "../util/folders.ts";
@@ -10,6 +11,7 @@ import { durableTables } from "./durable.ts";
 import { levelFailure, openLevel } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 import { isLog } from "./level-files.ts";
+import { Garbage } from "./level-garbage.ts";
 import type { TableRecord } from "./records.ts";
 import type { StoreKeys, TableChange, TableStore } from "./table-store.ts";
 
@@ -52,6 +54,7 @@ export function levelTables(folder: string): Tables {
 export class LevelTableStore implements TableStore {
   readonly #path: string;
   #opened: Opened | undefined;
+  #garbage: Garbage | undefined;
   /** Whether nothing was written since `open` has created a new database. */
   #isNew = false;
 
@@ -62,6 +65,7 @@ export class LevelTableStore implements TableStore {
   async open({ isNew }: { readonly isNew: boolean }): Promise<void> {
     const prepare = isNew ? () => this.#removeDatabase() : undefined;
     this.#opened = await openLevel(this.#path, OPTIONS, prepare);
+    this.#garbage = new Garbage(this.#opened.database);
     this.#isNew = isNew;
   }
 
@@ -81,6 +85,7 @@ export class LevelTableStore implements TableStore {
       reverse,
       highWaterMarkBytes: PAGE_BYTES,
     });
+    this.#garbage?.onReading(iterator);
     try {
       for (;;) {
         const page = await iterator.nextv(PAGE_RECORDS);
@@ -90,6 +95,7 @@ export class LevelTableStore implements TableStore {
     } catch (error) {
       throw this.#failure(error, "read");
     } finally {
+      this.#garbage?.onRead(iterator);
       await iterator.close();
     }
   }
@@ -109,6 +115,7 @@ export class LevelTableStore implements TableStore {
         await new Promise<void>((resolve) => systemClock.defer(resolve));
       }
       await batch.write(options);
+      this.#garbage?.onBatch();
     } catch (error) {
       await batch.close();
       throw this.#failure(error, "write");
@@ -130,11 +137,18 @@ export class LevelTableStore implements TableStore {
     }
   }
 
+  async reclaim(effort: ReclaimEffort): Promise<void> {
+    await this.#garbage?.collect(effort).catch((error: unknown) => {
+      throw this.#failure(error, "compact");
+    });
+  }
+
   async close(): Promise<void> {
     const opened = this.#opened;
     this.#opened = undefined;
     if (opened === undefined) return;
     try {
+      await this.#garbage?.close();
       await opened.database.close();
     } catch (error) {
       throw this.#failure(error, "close");

@@ -21,6 +21,8 @@ export function loadWhenOpen(
     },
     flush: (index) => durable.flush(index),
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
+    reclaim: async (effort) => await durable.reclaim?.(effort),
+    discard: async () => await durable.discard?.(),
     close: () => durable.close(),
   };
 }

@@ -1,5 +1,6 @@
 /** A sorted map of strings to bytes on a disk, in which durable tables keep their records. */
 
+import type { ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { TableRecord } from "./records.ts";
 
 /** One change of a batch. Without a value, it deletes the key. */
@@ -34,6 +35,8 @@ export interface TableStore {
   batch(changes: Iterable<TableChange>, options: { readonly sync: boolean }): Promise<void>;
   /** Deletes the keys of a range, in any number of unsynced batches. */
   clear(range: Omit<StoreKeys, "reverse">): Promise<void>;
+  /** See `DurableState.reclaim`. */
+  reclaim?(effort: ReclaimEffort): Promise<void>;
   /** Waits for calls in progress. Calls after the first have no effect. */
   close(): Promise<void>;
 }

@@ -314,6 +314,14 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "SnapshotChunk", ...base, ...bytes, done: true },
     { type: "SnapshotChunkResponse", ...base, snapshotId: "snapshot", next: 2 },
     { type: "StateRequest", ...base, minIndex: large },
+    {
+      type: "SpaceReport",
+      ...base,
+      level: "full",
+      windowBytes: large,
+      lastApplied: 3,
+      refusesSnapshots: true,
+    },
   ];
   const state: FoundingState = {
     id: from,

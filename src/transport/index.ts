@@ -12,6 +12,7 @@ export type {
   PeerRefusal,
   SnapshotChunk,
   SnapshotChunkResponse,
+  SpaceReport,
   StateRequest,
   Transport,
   TransportContext,

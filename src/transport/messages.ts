@@ -14,7 +14,7 @@ import type { MessageHeader, ReadIndexResponse } from "../core/message.ts";
 import type { Entry, EntryId, Term } from "../core/types.ts";
 import { decodeEntries, encodeEntries } from "../util/entry-codec.ts";
 import { messageOf, RaftError } from "../errors.ts";
-import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
+import { MAX_CHUNK_BYTES, SPACE_LEVELS } from "../interfaces/storage.ts";
 import { ByteReader, ByteWriter } from "../util/bytes.ts";
 import {
   check,
@@ -58,6 +58,7 @@ const WIRE_TYPE = {
   ReadIndexResponse: 16,
   Founding: 17,
   StateRequest: 18,
+  SpaceReport: 30,
 } as const;
 
 /** Enough for all messages without a snapshot, unless the ids of the servers are long. */
@@ -134,6 +135,11 @@ function writeFields(fields: ByteWriter, message: PeerMessage): void {
       return fields.integer(message.next);
     case "StateRequest":
       return fields.integer(message.minIndex);
+    case "SpaceReport":
+      fields.byte(SPACE_LEVELS.indexOf(message.level));
+      fields.integer(message.windowBytes);
+      fields.integer(message.lastApplied);
+      return fields.byte(Number(message.refusesSnapshots));
     case "ReadIndex":
       fields.integer(message.request);
       return fields.byte(Number(message.lease));
@@ -236,20 +242,16 @@ function readFields(
       return { type: "ReadIndex", ...header, request: fields.integer(), lease: readFlag(fields) };
     case WIRE_TYPE.ReadIndexResponse:
       return { type: "ReadIndexResponse", ...header, ...readIndexes(fields) };
-    case WIRE_TYPE.SnapshotChunk: {
-      const snapshot = readSnapshot(fields, term);
-      const chunk = fields.integer();
-      const done = readFlag(fields);
-      const data = fields.bytes();
-      check(data.length <= MAX_CHUNK_BYTES, `the maximum for a chunk is ${MAX_CHUNK_BYTES} bytes`);
-      return { type: "SnapshotChunk", ...header, snapshot, chunk, done, data };
-    }
+    case WIRE_TYPE.SnapshotChunk:
+      return readSnapshotChunk(header, fields);
     case WIRE_TYPE.SnapshotChunkResponse: {
       const snapshotId = readText(fields);
       return { type: "SnapshotChunkResponse", ...header, snapshotId, next: fields.integer() };
     }
     case WIRE_TYPE.StateRequest:
       return { type: "StateRequest", ...header, minIndex: fields.integer() };
+    case WIRE_TYPE.SpaceReport:
+      return readSpaceReport(header, fields);
     default:
       throw new TypeError(`unknown message type ${wireType}`);
   }
@@ -259,6 +261,24 @@ function readHeartbeatResponse({ from, to, term }: MessageHeader, fields: ByteRe
   const round = fields.integer();
   const busy = readFlag(fields);
   return { type: "HeartbeatResponse", from, to, term, round, busy, lastApplied: fields.integer() };
+}
+
+function readSnapshotChunk(header: MessageHeader, fields: ByteReader): PeerMessage {
+  const snapshot = readSnapshot(fields, header.term);
+  const chunk = fields.integer();
+  const done = readFlag(fields);
+  const data = fields.bytes();
+  check(data.length <= MAX_CHUNK_BYTES, `the maximum for a chunk is ${MAX_CHUNK_BYTES} bytes`);
+  return { type: "SnapshotChunk", ...header, snapshot, chunk, done, data };
+}
+
+function readSpaceReport(header: MessageHeader, fields: ByteReader): PeerMessage {
+  const level = SPACE_LEVELS[fields.byte()];
+  check(level !== undefined, "unknown level of space");
+  const windowBytes = fields.integer();
+  const lastApplied = fields.integer();
+  const refusesSnapshots = readFlag(fields);
+  return { type: "SpaceReport", ...header, level, windowBytes, lastApplied, refusesSnapshots };
 }
 
 function readIndexes(

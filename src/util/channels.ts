@@ -27,13 +27,17 @@ export interface MonitoringEvents {
     readonly durationMs: number;
     readonly bytes: number;
   };
-  /** A member has measured the space on its disk, in bytes. It does so every 10 seconds. */
+  /** A member has measured the space on its disk, in bytes. It does so at least once a second. */
   readonly "quorate:disk": {
     readonly member: string;
     /** Size of all files in the data folder. */
     readonly usedBytes: number;
     /** Space that is left on the disk. */
     readonly freeBytes: number;
+    /** Space that new data must leave free. */
+    readonly reserveBytes: number;
+    /** Space that new data may still take. If it is not above 0, the cluster refuses new data. */
+    readonly roomBytes: number;
   };
   /** A member has taken a snapshot, or has replaced its state by the snapshot of another member. */
   readonly "quorate:snapshot": {

@@ -411,7 +411,7 @@ test("quorate status prints one row per endpoint, also for an unreachable one", 
   const [, leader = ""] = / leader +\d+ +(n\d) /.exec(stdout) ?? [];
   for (const [position, [id, address]] of [...addresses].entries()) {
     const role = id === leader ? "leader" : "follower";
-    const row = `^${id} +${address} +${role} +\\d+ +${leader} +\\d+ +\\d+ +1-\\d+ +none +\\d+ MB, .+ free$`;
+    const row = `^${id} +${address} +${role} +\\d+ +${leader} +\\d+ +\\d+ +1-\\d+ +(none|at \\d+) +\\d+ MB, .+ free$`;
     expect(lines[1 + position]).toMatch(new RegExp(row));
   }
   expect(lines[4]).toMatch(new RegExp(`^- +${free} +unreachable \\(RAFT_CONNECTION_LOST: .*ECONN`));

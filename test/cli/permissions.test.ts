@@ -13,6 +13,10 @@ async function sharedIn(folder: string): Promise<readonly string[]> {
   return shared;
 }
 
+function isOfLevel(name: string): boolean {
+  return /\/state\/./.test(name) && basename(name) !== "flock";
+}
+
 test("the data, a backup, a report and restored data are private, except for the files that LevelDB creates in its private folder", async () => {
   const folder = await temporaryFolder();
   const address = `127.0.0.1:${await freePorts()}`;
@@ -29,8 +33,6 @@ test("the data, a backup, a report and restored data are private, except for the
   ];
 
   expect(ended).toMatchObject([{ code: 0 }, { code: 0 }, { code: 0 }, { code: 0 }]);
-  const isOfLevel = (name: string): boolean =>
-    /\/state\/./.test(name) && basename(name) !== "flock";
   expect((await sharedIn(folder)).filter((name) => !isOfLevel(name))).toEqual([]);
 });
 

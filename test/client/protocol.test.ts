@@ -129,11 +129,16 @@ test("a client ignores additional fields of a newer member", () => {
   ]);
   const member = ["n1", "6f2a91c0", "n1:1", false, 0, null];
   const status = ["n1", "n1:1", "leader", null, [member], 1, 5, 5, 1, 5, 0, null, "uid", null];
-  const disk = [3e12, 4e12];
+  const disk = [3e12, 4e12, 5, -6, "full"];
   const newer = [...status, [...disk, "new"], null, "new"];
   newer[4] = [[...member, "new"]];
   expect(statusFrom(newer)).toEqual(statusFrom([...status, disk]));
-  expect(statusFrom(newer).disk).toEqual({ usedBytes: 3e12, freeBytes: 4e12 });
+  expect(statusFrom(newer).disk).toEqual({
+    usedBytes: 3e12,
+    freeBytes: 4e12,
+    reserveBytes: 5,
+    roomBytes: -6,
+  });
   expect(statusFrom(status).disk).toBeUndefined();
 });
 

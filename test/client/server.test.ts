@@ -409,7 +409,7 @@ describe("members", () => {
   test("a change of the members is answered with its log index and the new members", async () => {
     const world = new World();
     world.receive(membersRequest(1, 1, 0, { remove: ["n2"] }, false), membersRequest(2, 2, 1));
-    const value = [true, [["n1", "6f2a91c0", "n1:1", false, 3, 12, false]]];
+    const value = [true, [["n1", "6f2a91c0", "n1:1", false, 3, 12, false, null]]];
     expect(await world.responses()).toMatchObject([
       { type: "done", id: 1, index: 7, value },
       { type: "done", id: 2, index: 7, value },

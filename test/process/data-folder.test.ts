@@ -125,7 +125,8 @@ describe("a data folder", () => {
 
   test("a data folder keeps its data if any of its files cannot be opened", async () => {
     await writeData();
-    const names = await filesIn(data);
+    // The ballast is never opened.
+    const names = (await filesIn(data)).filter((name) => name !== "log/ballast");
     const copies = names.map((name) => ({ name, path: join(folder, name.replaceAll("/", "-")) }));
     for (const { name, path } of copies) {
       await cp(data, path, { recursive: true });

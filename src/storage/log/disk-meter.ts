@@ -1,39 +1,177 @@
-/** Measures the space on the disk every few seconds, for the status of the member and for metrics. */
+/**
+ * Measures the space on the disk, and finds out how much of it new data may take. Two limits apply:
+ *
+ * - **The reserve** stays free. The log, deletes and the compactions of a database need it.
+ * - **The quota** is almost half of the disk, because a member that receives a snapshot has the state twice for a while.
+ *
+ * Another program can take the reserve. So a part of it is a file of zeros, the ballast, which is removed when the disk is almost full.
+ */
 
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { DiskUsage } from "../../interfaces/storage.ts";
 import { diskChannel } from "../../util/channels.ts";
+import { UNFINISHED } from "./folder.ts";
+import type { DiskGauge, LogFolder } from "./folder.ts";
 
-const INTERVAL_MS = 10_000;
+const MIB = 1024 * 1024;
+const BALLAST = "log/ballast";
+
+/** The default reserve is a third of a small disk. */
+const MAX_RESERVE_BYTES = 256 * MIB;
+const MIN_SEGMENT_BYTES = MIB / 4;
+
+/** Time between two measurements in milliseconds: usually, and when little room is left. */
+const INTERVAL_MS = 1000;
+const NEAR_INTERVAL_MS = 200;
+/** Maximum age of the size of the folder. A database can have thousands of files, so they are counted less often. */
+const COUNT_INTERVAL_MS = 10_000;
+
+/** See `FileStorageOptions`. */
+export interface SpaceSettings {
+  readonly segmentBytes: number;
+  readonly reserveBytes?: number | undefined;
+  readonly quotaBytes?: number | undefined;
+}
+
+/** Sizes in bytes of the files of snapshots. */
+export interface SnapshotSizes {
+  readonly current: number;
+  /** The snapshots that are being written, or will be dropped. */
+  readonly others: number;
+}
 
 export class DiskMeter {
-  /** The last measurement. `undefined` until the first one has ended. */
+  /** The last measurement. `undefined` if none has succeeded. */
   usage: DiskUsage | undefined;
+  /** The size for new segments. It shrinks with the space, because a log has at least three of them. */
+  segmentBytes: number;
+  #snapshotSizes: () => SnapshotSizes = () => ({ current: 0, others: 0 });
   readonly #member: string;
-  readonly #measure: () => Promise<DiskUsage>;
+  readonly #folder: LogFolder;
+  readonly #gauge: DiskGauge;
+  readonly #settings: SpaceSettings;
+  /** The size of the folder without what is soon removed, and when it must be measured again. */
+  #counted = { usedBytes: 0, passingBytes: 0, expiresAt: 0 };
+  /** Size of the ballast, or 0 if there is none. */
+  #ballastBytes = 0;
+  /** Number of bytes that may be written before the next measurement. */
+  #untilNext = Infinity;
+  #running: Promise<void> | undefined;
   #timer: Timer | undefined;
-  #isStopped = false;
+  #isClosed = false;
 
-  /** Starts to measure. `member` is the name of the member in the events. */
-  constructor(member: string, measure: () => Promise<DiskUsage>) {
+  /** `member` is the name of the member in the events. */
+  constructor(member: string, folder: LogFolder, gauge: DiskGauge, settings: SpaceSettings) {
     this.#member = member;
-    this.#measure = measure;
-    void this.#run();
+    this.#folder = folder;
+    this.#gauge = gauge;
+    this.#settings = settings;
+    this.segmentBytes = settings.segmentBytes;
   }
 
-  stop(): void {
-    this.#isStopped = true;
+  /** Measures once, and removes the ballast if the start needs its space. */
+  async open(): Promise<void> {
+    this.#ballastBytes = await this.#gauge.sizeOf(BALLAST);
+    await this.#measure().catch(() => undefined);
+  }
+
+  /** Measures regularly from now on. */
+  async start(snapshotSizes: () => SnapshotSizes): Promise<void> {
+    this.#snapshotSizes = snapshotSizes;
+    this.#counted.expiresAt = 0;
+    await this.#measure().catch(() => undefined);
+    this.#run();
+  }
+
+  /** Measures early if much was written, because a fast disk can fill up between two regular measurements. */
+  onWritten(bytes: number): void {
+    this.#untilNext -= bytes;
+    if (this.#untilNext <= 0) this.#run();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
     this.#timer?.cancel();
+    await this.#running;
   }
 
-  async #run(): Promise<void> {
-    // If a folder is removed in the meantime, the next measurement counts.
-    const usage = await this.#measure().catch(() => undefined);
-    if (this.#isStopped) return;
-    this.usage = usage ?? this.usage;
-    if (usage !== undefined && diskChannel.hasSubscribers)
-      diskChannel.publish({ member: this.#member, ...usage });
-    this.#timer = systemClock.setTimer(INTERVAL_MS, () => void this.#run());
+  #run(): void {
+    if (this.#running !== undefined || this.#isClosed) return;
+    this.#timer?.cancel();
+    this.#running = this.#measure()
+      .then(() => this.#addBallast())
+      // For example, a folder was removed in the meantime. The next measurement counts.
+      .catch(() => undefined)
+      .then(() => {
+        this.#running = undefined;
+        if (this.#isClosed) return;
+        const delayMs = this.#untilNext <= 0 ? 0 : this.isNear ? NEAR_INTERVAL_MS : INTERVAL_MS;
+        this.#timer = systemClock.setTimer(delayMs, () => this.#run());
+      });
+  }
+
+  /** Whether little room is left. */
+  get isNear(): boolean {
+    return this.usage !== undefined && this.usage.roomBytes < 4 * this.usage.reserveBytes;
+  }
+
+  async #measure(): Promise<void> {
+    if (this.#untilNext <= 0 || systemClock.now() >= this.#counted.expiresAt) await this.#count();
+    const { freeBytes, totalBytes } = await this.#gauge.space();
+    const capacity = Math.min(totalBytes, 2 * (this.#settings.quotaBytes ?? Infinity));
+    const { reserveBytes = Math.floor(Math.min(MAX_RESERVE_BYTES, capacity / 3)) } = this.#settings;
+    const { quotaBytes = (totalBytes - 0.75 * reserveBytes) / 2 } = this.#settings;
+    if (freeBytes < reserveBytes / 4 && this.#ballastBytes > 0) {
+      await this.#folder.remove(BALLAST);
+      this.#ballastBytes = 0;
+      this.#counted.expiresAt = 0;
+      return await this.#measure();
+    }
+    const { usedBytes, passingBytes } = this.#counted;
+    const { current, others } = this.#snapshotSizes();
+    // The next snapshot is written before the current one is removed.
+    const neededBytes = Math.max(reserveBytes, current + reserveBytes / 2);
+    const aboveReserve = freeBytes + this.#ballastBytes + others - neededBytes;
+    const roomBytes = Math.floor(Math.min(aboveReserve, quotaBytes - usedBytes + passingBytes));
+    this.usage = { usedBytes, freeBytes, reserveBytes, roomBytes };
+    this.#untilNext = Math.min(this.#untilNext, this.#stepBytes);
+    // A power of two, so that the size seldom changes, and files can be reused.
+    const fitting = 2 ** Math.floor(Math.log2(Math.min(freeBytes, capacity) / 32));
+    this.segmentBytes = Math.min(this.#settings.segmentBytes, Math.max(MIN_SEGMENT_BYTES, fitting));
+    if (diskChannel.hasSubscribers) diskChannel.publish({ member: this.#member, ...this.usage });
+  }
+
+  /** Number of bytes that may be written between two measurements. */
+  get #stepBytes(): number {
+    if (this.usage === undefined) return Infinity;
+    const { roomBytes, reserveBytes, freeBytes } = this.usage;
+    return Math.max(roomBytes / 16, Math.min(reserveBytes, freeBytes) / 64);
+  }
+
+  async #count(): Promise<void> {
+    this.#untilNext = this.#stepBytes;
+    const startedAt = systemClock.now();
+    const before = this.#snapshotSizes().others;
+    const usedBytes = await this.#gauge.usedBytes();
+    const passingBytes = this.#ballastBytes + Math.max(before, this.#snapshotSizes().others);
+    const now = systemClock.now();
+    const ageMs = Math.min(COUNT_INTERVAL_MS, this.isNear ? 20 * (now - startedAt) : Infinity);
+    this.#counted = { usedBytes, passingBytes, expiresAt: now + ageMs };
+  }
+
+  async #addBallast(): Promise<void> {
+    if (this.usage === undefined || this.#ballastBytes > 0 || this.#isClosed) return;
+    const { freeBytes, reserveBytes } = this.usage;
+    if (freeBytes < reserveBytes) return;
+    const size = Math.floor(Math.min(this.#settings.segmentBytes, reserveBytes / 4));
+    const unfinished = `${BALLAST}${UNFINISHED}`;
+    try {
+      await this.#folder.create(unfinished, size);
+      await this.#folder.rename(unfinished, BALLAST);
+      this.#ballastBytes = size;
+    } finally {
+      await this.#folder.remove(unfinished);
+    }
   }
 }

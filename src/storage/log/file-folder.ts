@@ -6,10 +6,9 @@ import type { FileHandle } from "node:fs/promises";
 import { join, resolve as absolute } from "node:path";
 import { RaftError, storageFailure } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
-import type { DiskUsage } from "../../interfaces/storage.ts";
 import { lockFolder } from "../../util/folder-lock.ts";
 import { createFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
-import type { LogFile, LogFolder } from "./folder.ts";
+import type { DiskGauge, LogFile, LogFolder } from "./folder.ts";
 import { WritePace } from "./write-pace.ts";
 
 /**
@@ -27,6 +26,7 @@ export const LOG = "log";
 const FORMER = ["level", "journal"];
 
 export class FileFolder implements LogFolder {
+  readonly gauge: DiskGauge;
   readonly #path: string;
   /** `undefined` if other threads do all writes. */
   readonly #pace: WritePace | undefined;
@@ -35,6 +35,7 @@ export class FileFolder implements LogFolder {
   /** `inlineWrites`: see `FileStorageOptions`. */
   constructor(path: string, { inlineWrites }: { readonly inlineWrites: boolean }) {
     this.#path = absolute(path);
+    this.gauge = gaugeOf(this.#path);
     this.#pace = inlineWrites && SYNCED !== 0 ? new WritePace() : undefined;
   }
 
@@ -99,17 +100,6 @@ export class FileFolder implements LogFolder {
     await Promise.all([syncFolder(this.#path), syncFolder(join(this.#path, LOG))]);
   }
 
-  /** Includes the files of a state machine that keeps them in the same folder. */
-  async measure(): Promise<DiskUsage> {
-    let usedBytes = 0;
-    // One after the other, so that other tasks of the process never wait for all threads.
-    for (const file of await readdir(this.#path, { recursive: true, withFileTypes: true }))
-      if (file.isFile()) usedBytes += await sizeOf(join(file.parentPath, file.name));
-    const { bavail, bsize } = await statfs(this.#path);
-    // Some network file systems have no limit.
-    return { usedBytes, freeBytes: Math.min(bavail * bsize, Number.MAX_SAFE_INTEGER) };
-  }
-
   async close(): Promise<void> {
     this.#unlock?.();
     this.#unlock = undefined;
@@ -157,6 +147,31 @@ function writeAll({ fd }: FileHandle, bytes: Uint8Array, position: number): Prom
     };
     writeFrom(0);
   });
+}
+
+function gaugeOf(path: string): DiskGauge {
+  return {
+    async space() {
+      const { bavail, blocks, bsize } = await statfs(path);
+      // Some network file systems have no limit, and report a huge size or none.
+      const bytesOf = (count: number): number =>
+        Math.min(blocks === 0 ? Infinity : count * bsize, Number.MAX_SAFE_INTEGER);
+      return { freeBytes: bytesOf(bavail), totalBytes: bytesOf(blocks) };
+    },
+    usedBytes: () => sizeOfFolder(path),
+    sizeOf: (name) => sizeOf(join(path, name)),
+  };
+}
+
+/** Leaves out subfolders that cannot be read, such as `lost+found` at the root of a volume. */
+async function sizeOfFolder(path: string): Promise<number> {
+  let bytes = 0;
+  // One after the other, so that other tasks of the process never wait for all threads.
+  for (const entry of await readdir(path, { withFileTypes: true }).catch(() => [])) {
+    if (entry.isFile()) bytes += await sizeOf(join(path, entry.name));
+    else if (entry.isDirectory()) bytes += await sizeOfFolder(join(path, entry.name));
+  }
+  return bytes;
 }
 
 /** Returns 0 if the file was removed in the meantime. */

@@ -3,8 +3,6 @@
  * real file system by one with faults.
  */
 
-import type { DiskUsage } from "../../interfaces/storage.ts";
-
 /** An open file. */
 export interface LogFile {
   /** Size in bytes when the file was opened. */
@@ -39,10 +37,19 @@ export interface LogFolder {
   remove(name: string): Promise<void>;
   /** Makes all names durable that were changed before the call. */
   sync(): Promise<void>;
-  /** Measures the space on the disk. Missing if the files are not on a disk. */
-  measure?(): Promise<DiskUsage>;
+  /** Missing if the files are not on a disk. */
+  readonly gauge?: DiskGauge;
   /** Unlocks the folder. Calls after the first have no effect. */
   close(): Promise<void>;
+}
+
+/** Measures a folder and its disk, in bytes. */
+export interface DiskGauge {
+  space(): Promise<{ readonly freeBytes: number; readonly totalBytes: number }>;
+  /** Returns the size of all files in the folder, including those of a state machine. */
+  usedBytes(): Promise<number>;
+  /** Returns 0 if the file does not exist. */
+  sizeOf(name: string): Promise<number>;
 }
 
 /** Opens a file, and closes it after `use` has ended. */

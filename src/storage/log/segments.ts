@@ -28,8 +28,8 @@ export interface Segment {
 }
 
 export interface SegmentSettings {
-  /** Usual size of a segment. One for a longer record is larger. */
-  readonly segmentBytes: number;
+  /** Returns the size for a new segment. One for a longer record is larger. */
+  readonly segmentBytes: () => number;
   /** Identifies the log in the header of each segment. */
   readonly log: Omit<SegmentHeader, "number">;
 }
@@ -92,7 +92,7 @@ export class Segments {
     if (segment === undefined || HEADER_BYTES + bytes > segment.size) {
       // Replaces the prepared segment, which has no records.
       const size = Math.ceil((HEADER_BYTES + bytes) / PAGE_BYTES) * PAGE_BYTES;
-      segment = await this.#make(Math.max(size, this.#settings.segmentBytes));
+      segment = await this.#make(Math.max(size, this.#settings.segmentBytes()));
     }
     await this.#file?.close();
     this.#file = undefined;
@@ -106,7 +106,7 @@ export class Segments {
    * otherwise, two segments without records would be no sign of lost data.
    */
   prepare(): void {
-    this.#prepared ??= this.#make(this.#settings.segmentBytes);
+    this.#prepared ??= this.#make(this.#settings.segmentBytes());
   }
 
   /** Removes the segments that end before `address`, unless they are being read. The last one remains until its file is reused. */

@@ -8,6 +8,7 @@ import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import { assertContract, verify } from "../checks.ts";
 import { BLOCK_HEADER_BYTES, bodyIn, encodeBlock } from "./block.ts";
 import type { SnapshotMark } from "./changes.ts";
+import type { SnapshotSizes } from "./disk-meter.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
 
 const NAME = /^log\/snapshot-(\d+)$/;
@@ -41,6 +42,13 @@ export class Snapshots {
 
   constructor(settings: SnapshotSettings) {
     this.#settings = settings;
+  }
+
+  get sizes(): SnapshotSizes {
+    let chunks = 0;
+    for (const snapshot of this.#stored.values()) chunks += snapshot.chunks;
+    const current = this.#stored.get(this.#current)?.chunks ?? 0;
+    return { current: current * SLOT_BYTES, others: (chunks - current) * SLOT_BYTES };
   }
 
   /** Finds the current snapshot and removes all others. Throws `RAFT_CORRUPT` if its file is missing. */

@@ -14,6 +14,7 @@ import type {
 import { encodeEntries } from "../../util/entry-codec.ts";
 import { assertContract } from "../checks.ts";
 import { DiskMeter } from "./disk-meter.ts";
+import type { SpaceSettings } from "./disk-meter.ts";
 import { readEntries } from "./entry-reader.ts";
 import { UNFINISHED_NAME } from "./folder.ts";
 import type { LogFolder } from "./folder.ts";
@@ -34,7 +35,7 @@ interface Session extends WriterContext {
 /** Implements `Storage` on the files of a folder. Belongs to one node, and can be opened once. */
 export class LogStorage implements Storage {
   readonly #folder: LogFolder;
-  readonly #segmentBytes: number;
+  readonly #settings: SpaceSettings;
   /** Ends when `open` has ended. */
   #opening: Promise<unknown> | undefined;
   /** Everything that must be closed, in the order in which it was opened. */
@@ -45,10 +46,10 @@ export class LogStorage implements Storage {
   #meter: DiskMeter | undefined;
   #closing: Promise<void> | undefined;
 
-  /** Opens and closes the folder itself. `segmentBytes` is the size of each segment. */
-  constructor(folder: LogFolder, { segmentBytes }: { readonly segmentBytes: number }) {
+  /** Opens and closes the folder itself. */
+  constructor(folder: LogFolder, settings: SpaceSettings) {
     this.#folder = folder;
-    this.#segmentBytes = segmentBytes;
+    this.#settings = settings;
   }
 
   get diskUsage(): DiskUsage | undefined {
@@ -83,8 +84,12 @@ export class LogStorage implements Storage {
     this.#sequence = sequence;
     const snapshot = meta && snapshots.switchTo(meta);
     const entries = write.entries.length === 0 ? undefined : encodeEntries(write.entries);
+    this.#meter?.onWritten(entries?.length ?? 0);
     await writer.add({ truncateFrom, snapshot, entries, compactTo, hardState });
     if (meta !== undefined) snapshots.onSwitched(meta);
+    // Compacted segments are removed after the next record, which an idle member never writes. A later write reports a failure.
+    const isUrgent = compactTo !== undefined && this.#meter?.isNear === true;
+    if (isUrgent && this.#closing === undefined) writer.add({}).catch(() => undefined);
   }
 
   async readEntries(range: EntryRange): Promise<readonly Entry[]> {
@@ -98,6 +103,7 @@ export class LogStorage implements Storage {
       `a chunk must have at most ${MAX_CHUNK_BYTES} bytes, got ${bytes.length}`,
     );
     const { snapshots, writer } = this.#usable();
+    this.#meter?.onWritten(bytes.length);
     await snapshots.stage(id, chunk, bytes).catch((error: unknown) => {
       throw writer.fail(error);
     });
@@ -128,6 +134,11 @@ export class LogStorage implements Storage {
     await folder.sync();
     const names = await folder.list();
     for (const name of names) if (UNFINISHED_NAME.test(name)) await folder.remove(name);
+    if (folder.gauge !== undefined) {
+      this.#meter = new DiskMeter(identity.name, folder, folder.gauge, this.#settings);
+      this.#parts.push(this.#meter);
+      await this.#meter.open();
+    }
 
     const log = await recoverLog(folder, names, identity);
     const { state, number } = log;
@@ -135,10 +146,8 @@ export class LogStorage implements Storage {
     const guard = await Guard.of(log, folder, names, identity.newStoreId);
     const { storeId } = guard;
     const { clusterId, name, stateMachine } = identity;
-    const settings = {
-      segmentBytes: this.#segmentBytes,
-      log: { clusterId, name, storeId, stateMachine },
-    };
+    const segmentBytes = (): number => (this.#meter ?? this.#settings).segmentBytes;
+    const settings = { segmentBytes, log: { clusterId, name, storeId, stateMachine } };
     const segments = new Segments(folder, settings, log.segments);
     const later = (change: () => Promise<void>): Promise<void> => segments.later(change);
     const snapshots = new Snapshots({ folder, storeId, later });
@@ -152,15 +161,13 @@ export class LogStorage implements Storage {
     // A new log gets a record without changes, so that the guard shows if the whole log is lost.
     if (number === 0) await writer.add({});
     await guard.save(writer.number);
-    const measure = folder.measure?.bind(folder);
-    if (measure !== undefined) this.#meter = new DiskMeter(name, measure);
+    if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
     return { state: await storedState(segments, state), storeId, founding: state.founding };
   }
 
   /** Closes everything, beginning with the last part, and then rejects with the first error. */
   async #close(): Promise<void> {
     await this.#opening;
-    this.#meter?.stop();
     const failures: unknown[] = [];
     for (const part of this.#parts.toReversed())
       await part.close().catch((error: unknown) => failures.push(error));

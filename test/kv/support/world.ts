@@ -4,7 +4,7 @@ import { KvClient } from "../../../src/kv/client.ts";
 import type { KvClientOptions } from "../../../src/kv/client.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 export class World {
@@ -15,8 +15,9 @@ export class World {
     this.cluster = cluster;
   }
 
-  static async start(): Promise<World> {
+  static async start(options: Pick<ClusterOptions, "storage"> = {}): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
+      ...options,
       node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
     });
     for (const id of cluster.ids) await cluster.boot(id);
