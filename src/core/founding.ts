@@ -113,9 +113,13 @@ export function recorded(founding: Founding, record: FoundingRecord): Founding {
 
 /**
  * Returns the next step of a member without a cluster. The caller completes a step before it asks for another one.
- * `newUid` returns a random text for a new cluster.
+ * `newUid` returns a random text for a new cluster. `announced` returns the address that a member has given for itself.
  */
-export function nextStep(founding: Founding, newUid: () => string): FoundingStep {
+export function nextStep(
+  founding: Founding,
+  newUid: () => string,
+  announced: (id: NodeId) => string | undefined = () => undefined,
+): FoundingStep {
   const { own } = founding;
   const heard = [...founding.heard.values()];
   const founded = heard.filter(({ clusterUid }) => clusterUid !== "");
@@ -123,7 +127,12 @@ export function nextStep(founding: Founding, newUid: () => string): FoundingStep
   if (record !== undefined && founded.some(({ clusterUid }) => clusterUid === record.clusterUid)) {
     return { type: "found", configuration: configurationFrom(record) };
   }
-  if (founded.length > 0 || own.names.length === 0) return waitForAdmission(own, founded);
+  if (founded.length > 0 || own.names.length === 0) {
+    const places = founded.map(
+      ({ id }) => `${nameOf(id)} at ${announced(id) ?? founding.addresses.get(nameOf(id))}`,
+    );
+    return waitForAdmission(own, places);
+  }
 
   const offered = offeredBy(founding.heard.get(own.names[0] ?? ""), own.id);
   if (offered !== undefined && mayReplace(own.record, offered)) {
@@ -155,11 +164,12 @@ function coordinate({ own, addresses, heard }: Founding, newUid: () => string): 
 }
 
 /** Returns the reason why the members cannot found a cluster now, or `undefined` if all are up and agree. */
-function waitForAgreement({ own, heard }: Founding): Waiting | undefined {
+function waitForAgreement({ own, addresses, heard }: Founding): Waiting | undefined {
   const self = nameOf(own.id);
   const missing = own.names.filter((name) => name !== self && !heard.has(name));
   if (missing.length > 0) {
-    return wait("members", `the first start needs all members: start ${missing.join(", ")}`);
+    const places = missing.map((name) => `${name} at ${addresses.get(name)}`).join(", ");
+    return wait("members", `the first start needs all members: start ${places}`);
   }
   const states = [own, ...heard.values()];
   const other = states.find(({ names }) => names.join() !== own.names.join());
@@ -190,10 +200,17 @@ function waitForAgreement({ own, heard }: Founding): Waiting | undefined {
   );
 }
 
-function waitForAdmission(own: FoundingState, founded: readonly FoundingState[]): Waiting {
+/** `places` are the members that have a cluster, with their addresses. Only the operator knows whether that cluster is still wanted. */
+function waitForAdmission(own: FoundingState, places: readonly string[]): Waiting {
   const name = nameOf(own.id);
-  const who = founded.length === 0 ? "" : `there is already a cluster with ${listOf(founded)}: `;
-  const blank = own.record === undefined ? "" : `delete the data folder of ${name}, then `;
+  const who =
+    places.length === 0
+      ? ""
+      : `there is already a cluster with ${places.join(", ")}: if that is an old cluster that you no longer need, stop its processes; otherwise `;
+  const blank =
+    own.record === undefined
+      ? ""
+      : `empty the data folder of ${name}, which has no commands yet, then `;
   return wait(
     "admission",
     `${who}${blank}add ${name} to the cluster, or replace ${name} if it was a member and has lost its data`,

@@ -2,6 +2,7 @@
 
 import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
+import type { NodeId } from "../core/types.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
 import type { ChunkSource } from "./chunk-source.ts";
 import type { Settings } from "./options.ts";
@@ -15,6 +16,8 @@ export interface NodeContext extends Settings {
   readonly deliver: (message: Message) => void;
   /** Notes what another member says about itself, and connects to it. */
   readonly onPeer: (peer: PeerIdentity) => void;
+  /** Returns the address that another member has given for itself, if it has. */
+  readonly announcedAddress: (id: NodeId) => string | undefined;
   /** Captures the current state as a snapshot. Resolves with `undefined` if the node stops or has no complete state. */
   readonly captureState: () => Promise<ChunkSource | undefined>;
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */

@@ -112,6 +112,7 @@ export class Driver<Result, Query, Answer> {
       report: (input) => this.report(input),
       deliver: (message) => this.#deliver(message),
       onPeer: (peer) => this.onPeer(peer),
+      announcedAddress: (id) => this.members.announcedAddress(id),
       captureState: () => this.#captureState(),
       track: (task) => this.#track(task),
     };

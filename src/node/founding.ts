@@ -78,7 +78,11 @@ export class Founder {
     }
     if (this.#stage === "ended" || state.id !== from) return;
     const name = nameOf(from);
-    const isNew = !this.#founding.heard.has(name);
+    const known = this.#founding.heard.get(name);
+    // Two processes have this name, and would replace each other's state all the time. The one with a cluster counts while it runs.
+    const isOther = known !== undefined && known.id !== from;
+    if (isOther && known.clusterUid !== "" && state.clusterUid === "") return;
+    const isNew = known === undefined;
     this.#founding = hear(this.#founding, state);
     // The other member may have started just now and missed earlier messages. If only its own list names both members, it has
     // to learn that the lists differ. A member with a cluster answers by itself, and would do so again and again.
@@ -145,8 +149,8 @@ export class Founder {
 
   #advance(): void {
     if (this.#stage !== "running") return;
-    const { random, report, track } = this.#context;
-    const step = nextStep(this.#founding, () => randomId(random));
+    const { announcedAddress, random, report, track } = this.#context;
+    const step = nextStep(this.#founding, () => randomId(random), announcedAddress);
     switch (step.type) {
       case "record":
         this.#stage = "recording";

@@ -32,6 +32,7 @@ import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask } from "../interfaces/leader-task.ts";
 import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
+import { throttled } from "./log-throttle.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log
@@ -107,7 +108,8 @@ export interface MemberOptions<
   /** Default `defaultRaftOptions` of `quorate/core`, for each value. */
   readonly tuning?: RaftTuning | undefined;
   /**
-   * Logs what an operator should know, for example that a peer cannot be reached. By default nothing is logged.
+   * Logs what an operator should know, for example that a peer cannot be reached. The same line is logged at most
+   * three times a minute. By default nothing is logged.
    */
   readonly logger?: Logger | undefined;
   /** Default `systemClock`. */
@@ -292,7 +294,7 @@ export function settingsOf<Result, Query, Answer>(
     transport: options.transport,
     snapshot: withDefaults(options.snapshot ?? {}, defaultSnapshotPolicy),
     limits: withDefaults(options.limits ?? {}, defaultNodeLimits),
-    logger,
+    logger: throttled(logger, clock),
     clock,
     random,
   };

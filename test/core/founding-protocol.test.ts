@@ -40,7 +40,7 @@ const configuration = {
 };
 
 test("rule 74: the coordinator makes a record when it has heard from all members", () => {
-  const text = "the first start needs all members: start c";
+  const text = "the first start needs all members: start c at c:1";
   expect(next(hearAll(a, b))).toEqual({ type: "wait", reason: "members", text });
   expect(next(hearAll(a, b, c))).toEqual({ type: "record", record });
   expect(next(forget(hearAll(a, b, c), "c"))).toMatchObject({ type: "wait", text });
@@ -59,7 +59,7 @@ test("a prepared member founds its cluster as soon as another member has done so
   expect(next(hear(recorded(b, record), founder))).toEqual({ type: "found", configuration });
   expect(next(hear(b, founder))).toMatchObject({
     reason: "admission",
-    text: "there is already a cluster with a: add b to the cluster, or replace b if it was a member and has lost its data",
+    text: "there is already a cluster with a at a:1: if that is an old cluster that you no longer need, stop its processes; otherwise add b to the cluster, or replace b if it was a member and has lost its data",
   });
 });
 

@@ -35,10 +35,10 @@ test("rule 73: blank members that list a member with data found no cluster, but 
   expect(waitsOf(cluster, "n1", "n2", "n3")).toEqual([
     undefined,
     expect.stringMatching(
-      /^there is already a cluster with n1: add n2 to the cluster, or replace n2 /,
+      /^there is already a cluster with n1 at n1:1: .* add n2 to the cluster, or replace n2 /,
     ),
     expect.stringMatching(
-      /^there is already a cluster with n1: add n3 to the cluster, or replace n3 /,
+      /^there is already a cluster with n1 at n1:1: .* add n3 to the cluster, or replace n3 /,
     ),
   ]);
   expect(await failureOf(cluster.node("n2").propose(bytes("new")))).toMatchObject({
@@ -98,7 +98,7 @@ test("rules 74 and 77: the first start needs all members, and a member with a ne
   await cluster.boot("n1");
   await cluster.boot("n3");
   await cluster.clock.advance(LONG_MS);
-  const text = "the first start needs all members: start n2";
+  const text = "the first start needs all members: start n2 at n2:1";
   expect(waitsOf(cluster, "n1", "n3")).toEqual([text, text]);
   await cluster.boot("n2");
   await propose(cluster, await cluster.leader(), "kept");

@@ -30,7 +30,9 @@ test(
           "--endpoints",
           machines.address(id),
         );
-        expect(stdout).toContain(`there is already a cluster with n1: add ${id} to the cluster`);
+        expect(stdout).toMatch(
+          new RegExp(`there is already a cluster with n1 at .* add ${id} to the cluster`),
+        );
         expect(code).toBe(1);
       }
       await progress();
