@@ -40,7 +40,7 @@ export interface Mutant {
 export const WITHOUT_ASSERTIONS: readonly Change[] = [
   {
     file: "src/core/assert.ts",
-    find: "  if (!condition) throw new InvariantViolation(rule);",
+    find: "  if (!condition) throw new InvariantViolation(rule, oldCopy);",
     replace: "",
   },
   {

@@ -33,11 +33,11 @@ export function reportFailedCall(error: unknown, isJson: boolean, remark = ""): 
 }
 
 /**
- * Returns 2 for invalid arguments, 4 if the member was removed from its cluster, and 1 for all other errors. A supervisor does not
+ * Returns 2 for invalid arguments, 4 if the member was removed or its data is a copy, and 1 for all other errors. A supervisor does not
  * restart a member after 2 and 4, so these mean that a restart cannot help.
  */
 export function exitCodeOf(error: unknown): number {
-  if (isRaftError(error, "RAFT_REMOVED")) return 4;
+  if (isRaftError(error, "RAFT_REMOVED") || isRaftError(error, "RAFT_COPIED_DATA")) return 4;
   const isWrongUsage =
     error instanceof UsageError ||
     (isRaftError(error, "RAFT_INVALID_OPTION") && !isFromSystem(error.cause)) ||

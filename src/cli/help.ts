@@ -34,7 +34,7 @@ Exit codes:
   1  failure, with an error code on standard error, or a negative result, such as a key that does not exist
   2  invalid arguments
   3  the timeout has passed, and the change of the members continues
-  4  the member that "quorate node" runs was removed from its cluster: do not restart it
+  4  the member that "quorate node" runs was removed, or its data is a copy: do not restart it
 `;
 
 const CLIENT_OPTIONS = `  --endpoints LIST          addresses of the members: host:port,host:port,... (default: $QUORATE_ENDPOINTS, or those of

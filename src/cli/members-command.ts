@@ -7,8 +7,11 @@ import type { MemberChange, MembersChanged, MemberStatus } from "../interfaces/m
 import { isRaftError } from "../errors.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { addressFrom } from "../util/address.ts";
+import { remarksOnSilent, remarksWithoutLeader } from "./absent-members.ts";
+import type { Ask } from "./absent-members.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";
+import { ask } from "./status-command.ts";
 import { durationOf, print, table } from "./terminal.ts";
 
 const OPTIONS = { ...CLIENT_OPTIONS, learner: { type: "boolean" } } as const;
@@ -16,8 +19,8 @@ const OPTIONS = { ...CLIENT_OPTIONS, learner: { type: "boolean" } } as const;
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
 const CHANGE_TIMEOUT_MS = 60_000;
 
-/** Time in milliseconds after which a member that has not answered the leader is reported as silent. */
-const SILENT_MS = 3000;
+/** Maximum time in milliseconds for each further question about a member that does not take part. */
+const QUESTION_MS = 2000;
 
 interface Action {
   /** Names of its operands. */
@@ -57,9 +60,10 @@ export async function members(args: readonly string[]): Promise<number> {
     timeoutMs: isPatient ? CHANGE_TIMEOUT_MS : timeoutMs,
     link: new TcpClientLink({ tls }),
   });
+  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), tls);
   const isJson = values.json === true;
   try {
-    if (action === undefined) return await list(client, isJson);
+    if (action === undefined) return await list(client, isJson, askAt);
     const { index, text, members: now } = await action.run(client, operands, !!values.learner);
     print(isJson ? JSON.stringify({ index, members: now }) : `${text}\n${summaryOf(now)}`);
     return 0;
@@ -145,29 +149,31 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
   throw new UsageError(`a new member must be ${expected}, got ${JSON.stringify(text)}`);
 }
 
-/** Prints the members according to the leader. Without a leader, prints what the first member that answers knows. */
-async function list(client: RaftClient, isJson: boolean): Promise<number> {
-  const [leader, any] = await Promise.allSettled([client.waitForLeader(), client.status()]);
-  const answer = leader.status === "fulfilled" ? leader : any;
+/** Prints the members according to the leader. If no leader answers, prints what another member knows. */
+async function list(client: RaftClient, isJson: boolean, askAt: Ask): Promise<number> {
+  const [leader, first] = await Promise.allSettled([client.waitForLeader(), client.status()]);
+  const answer = leader.status === "fulfilled" ? leader : first;
   if (answer.status === "rejected") throw answer.reason;
-  const status = answer.value;
+  // The first answer is as old as the timeout, and a leader may have failed or been elected since.
+  const status =
+    answer === leader
+      ? answer.value
+      : await client.status({ timeoutMs: QUESTION_MS }).catch(() => answer.value);
   const { leaderHint = null, members: known, waitingFor = null } = status;
-  const isLed = leader.status === "fulfilled";
-  const text = [table([HEADINGS, ...sorted(known).map((member) => rowOf(member, status))])];
-  text[0] = (text[0] ?? "").replace(/^.*/, (line) => styleText("bold", line));
-  print(
-    isJson
-      ? JSON.stringify({ leader: isLed ? leaderHint : null, members: known, waitingFor })
-      : [...(known.length > 0 ? text : []), ...remarksOn(status, isLed)].join("\n"),
-  );
-  return isLed ? 0 : 1;
+  if (isJson) print(JSON.stringify({ leader: leaderHint, members: known, waitingFor }));
+  else {
+    const rows = table([HEADINGS, ...sorted(known).map((member) => rowOf(member, status))]);
+    const text = known.length > 0 ? [rows.replace(/^.*/, (line) => styleText("bold", line))] : [];
+    print([...text, ...(await remarksOn(status, askAt))].join("\n"));
+  }
+  return leaderHint === null ? 1 : 0;
 }
 
 const HEADINGS = ["MEMBER", "ADDRESS", "ROLE", "BEHIND", "LAST HEARD"];
 
-function rowOf(member: MemberStatus, { id, role }: RemoteStatus): readonly string[] {
+function rowOf(member: MemberStatus, { leaderHint }: RemoteStatus): readonly string[] {
   const { entriesBehind: behind, lastHeardMs } = member;
-  const isLeader = role === "leader" && member.id === id;
+  const isLeader = member.id === leaderHint?.id;
   const heard = lastHeardMs === undefined ? "never" : `${durationOf(lastHeardMs)} ago`;
   return [
     member.id,
@@ -179,16 +185,11 @@ function rowOf(member: MemberStatus, { id, role }: RemoteStatus): readonly strin
 }
 
 /** Explains what a person can do about members that do not take part, and about a change that is in progress. */
-function remarksOn(status: RemoteStatus, isLed: boolean): readonly string[] {
+async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const { id, address, members: known, waitingFor } = status;
   if (known.length === 0)
     return [`${id} at ${address} does not belong to a cluster yet: ${waitingFor ?? "it waits"}`];
-  if (!isLed)
-    return ["", `No member leads, according to ${id}. Start members until a majority is running.`];
-  const silent = known.filter(
-    ({ entriesBehind, stalled, lastHeardMs = Infinity }) =>
-      !stalled && entriesBehind !== undefined && lastHeardMs > SILENT_MS,
-  );
+  if (status.role !== "leader") return await remarksWithoutLeader(status, askAt);
   return [
     ...(waitingFor === undefined
       ? []
@@ -201,11 +202,7 @@ function remarksOn(status: RemoteStatus, isLed: boolean): readonly string[] {
         `between ${id} and ${member.id} loses large packets (MTU).`,
       ]),
     ...sorted(known).flatMap(remarksOnSpace),
-    ...silent.flatMap((member) => [
-      "",
-      `${member.id} does not respond. Start it again with its data. If the data is lost, start it with an empty folder, and then:`,
-      `  quorate members replace ${member.id}`,
-    ]),
+    ...(await remarksOnSilent(status, askAt)),
   ];
 }
 

@@ -63,7 +63,11 @@ function acknowledge(state: RaftState, message: AppendEntries, matchIndex: LogIn
  */
 function refuse(state: RaftState, message: AppendEntries): void {
   const { index, term } = message.prevLog;
-  assert(index > state.commitIndex, "a leader has all committed entries (Leader Completeness)");
+  assert(
+    index > state.commitIndex,
+    "a leader has all committed entries (Leader Completeness)",
+    "any server",
+  );
   sendAfterVote(state, {
     type: "AppendEntriesResponse",
     ...headerTo(state, message.from),

@@ -9,10 +9,20 @@
  */
 export class InvariantViolation extends Error {
   override readonly name = "InvariantViolation";
+  /** Set if the likely cause is not a bug, but a server that was started from an old copy of its disk. */
+  readonly oldCopy: OldCopy | undefined;
+
+  constructor(rule: string, oldCopy?: OldCopy) {
+    super(rule);
+    this.oldCopy = oldCopy;
+  }
 }
 
-export function assert(condition: boolean, rule: string): asserts condition {
-  if (!condition) throw new InvariantViolation(rule);
+/** The server that has forgotten entries or votes. If two logs contradict each other, it is unknown which one is right. */
+export type OldCopy = "this server" | "any server";
+
+export function assert(condition: boolean, rule: string, oldCopy?: OldCopy): asserts condition {
+  if (!condition) throw new InvariantViolation(rule, oldCopy);
 }
 
 /** The `default` case of a `switch`. It does not compile if the `switch` has not handled each case. */

@@ -52,7 +52,7 @@ export function setTermAndVote(state: RaftState, term: Term, votedFor: NodeId | 
 
 /** Removes the entries from `index` on, and the configurations that they contain. */
 export function truncateLog(state: RaftState, index: LogIndex): void {
-  assert(index > state.commitIndex, "a committed entry is never removed");
+  assert(index > state.commitIndex, "a committed entry is never removed", "any server");
   const { durability } = state;
   truncateFrom(state.log, index);
   state.configurations = withoutFrom(state.configurations, index);

@@ -68,7 +68,8 @@ export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
 export function adoptCommit(state: RaftState, leaderCommit: LogIndex): void {
   assert(
     leaderCommit <= state.log.lastIndex,
-    "this server has lost entries that it had acknowledged: its disk was wiped or restored from a backup",
+    "this server has lost entries that it had acknowledged",
+    "this server",
   );
   advanceCommit(state, leaderCommit);
 }

@@ -94,7 +94,7 @@ export function append(log: Log, entry: Entry): void {
   assert(entry.index === log.lastIndex + 1, "the index of a new entry is the last index plus one");
   const term = lastTerm(log);
   assert(entry.term >= term, "terms never decrease along the log");
-  assert(entry.time >= log.lastTime, "cluster time never decreases along the log");
+  assert(entry.time >= log.lastTime, "cluster time never decreases along the log", "any server");
   if (entry.term !== term || log.runs.length === 0) {
     log.runs.push({ term: entry.term, firstIndex: entry.index });
   }

@@ -38,7 +38,11 @@ export function replicate(state: RaftState, leadership: Leadership): void {
  * commits what a majority has (figure 2).
  */
 export function agreeUpTo(state: RaftState, progress: Progress, matchIndex: LogIndex): void {
-  assert(matchIndex <= state.log.lastIndex, "a follower acknowledges only entries of this leader");
+  assert(
+    matchIndex <= state.log.lastIndex,
+    "a follower acknowledges only entries of this leader",
+    "any server",
+  );
   const news = advanceMatch(progress, matchIndex);
   if (progress.mode === "probe" || (progress.mode === "snapshot" && isInstalled(state, progress)))
     becomeReplicate(progress);

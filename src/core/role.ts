@@ -42,10 +42,11 @@ export function becomeFollower(state: RaftState, term: Term): void {
  * leader's cluster time, if the message contains it.
  */
 export function followLeader(state: RaftState, leader: NodeId, time = 0): void {
-  assert(state.role !== "leader", "a term has at most one leader (Election Safety)");
+  assert(state.role !== "leader", "a term has at most one leader (Election Safety)", "any server");
   assert(
     state.leader === undefined || state.leader === leader,
     "a term has at most one leader (Election Safety)",
+    "any server",
   );
   becomeFollower(state, state.currentTerm);
   state.leader = leader;

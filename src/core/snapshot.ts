@@ -51,6 +51,7 @@ export function onInstallSnapshot(state: RaftState, message: InstallSnapshot): v
       ownTerm === undefined ||
       ownTerm === lastIncluded.term,
     "a snapshot has the same terms as the committed entries of this server",
+    "any server",
   );
   if (lastIncluded.index > state.commitIndex) {
     // If the log contains the last included entry, it has everything that the snapshot has, so it is kept and the

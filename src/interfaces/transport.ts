@@ -175,6 +175,8 @@ export interface PeerRefusal {
     | "RAFT_HANDSHAKE_REFUSED"
     /** The peer was removed from the cluster. */
     | "RAFT_REMOVED"
+    /** Another process with the id of the peer is running, so one of them has a copy of the data. The peer stops. */
+    | "RAFT_COPIED_DATA"
     /** The member has its maximum number of clients. The client may try again later. */
     | "RAFT_OVERLOADED";
   readonly reason: string;

@@ -156,7 +156,7 @@ export class Membership {
         return { id, address: this.#addressOf(id) ?? address, answers: false };
       const advice =
         id === undefined
-          ? ": start it first"
+          ? ": start it first, and wait until it listens"
           : `, but is already a member at ${this.#addressOf(id)}: choose another name for a new member, or correct the address`;
       const text = `${name} does not answer at ${address}${advice} (${messageOf(error)})`;
       throw rejection("RAFT_CHANGE_UNSAFE", text, { cause: error });
@@ -215,7 +215,10 @@ export class Membership {
   ): NodeId | undefined {
     const configuration = configurationOf(this.#state);
     const { change } = configuration;
-    const added = change?.state === "cancelled" && !repeated ? [] : (change?.add ?? []);
+    const hasEnded = change?.state === "cancelled" || (isReplaced && change?.state === "done");
+    // Otherwise, the disk that an earlier change has added would be taken for the new one.
+    const isSame = !isReplaced || change?.remove.some((id) => nameOf(id) === name) === true;
+    const added = isSame && (repeated || !hasEnded) ? (change?.add ?? []) : [];
     const members = [
       ...added.map(({ member }) => member),
       ...(isReplaced ? [] : membersOf(configuration)),

@@ -4,7 +4,7 @@ import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
 import type { RaftState } from "../core/state.ts";
 import type { LogIndex } from "../core/types.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, throwIfInvalid } from "../util/check-options.ts";
 import type { CompletionHandler } from "../interfaces/completion-handler.ts";
@@ -28,6 +28,7 @@ import type { Diagnostics } from "./diagnostics.ts";
 import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
+import { fatalError } from "./failures.ts";
 import { Handover } from "./handover.ts";
 import { HealthLog } from "./health.ts";
 import { LeaderTaskCaller } from "./leader-task.ts";
@@ -348,13 +349,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
 
   #fail(error: unknown): void {
     if (this.#stopping !== undefined) return;
-    const failure = isRaftError(error)
-      ? error
-      : new RaftError(
-          "RAFT_INTERNAL",
-          `a rule of the algorithm does not hold: ${messageOf(error)}`,
-          { cause: error },
-        );
+    const failure = fatalError(error, this.id);
     this.#failure = failure;
     this.#settings.logger.error(`${this.id} stops: ${failure.code}: ${failure.message}`);
     void this.#end(failure);
@@ -417,13 +412,14 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   }
 
   /**
-   * Stops this node only if it was removed. Any other refusal is logged: the peer may be the wrong one, for example of another
+   * Stops this node only if it was removed, or if its original runs. Any other refusal is logged: the peer may be the wrong one, for example of another
    * cluster at a reused address.
    */
   #onRefused(peer: string, { code, reason }: PeerRefusal): void {
     if (code === "RAFT_REMOVED") {
       return this.#fail(removedError(reason));
     }
+    if (code === "RAFT_COPIED_DATA") return this.#fail(new RaftError(code, reason));
     this.#settings.logger.error(`${peer} refuses ${this.id}: ${code}: ${reason}`);
   }
 }

@@ -9,7 +9,7 @@
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
  *
  * identity: name, node id, cluster uid, address, format version, interval between keep-alive frames in milliseconds,
- *           name of the state machine
+ *           name of the state machine, random id of this start
  * ```
  *
  * Later versions can add fields to an identity. Members ignore fields that they do not know.
@@ -55,11 +55,13 @@ export interface Refused {
 
 /**
  * Answers the handshake of a member or a client. When this resolves, an accepted client still waits for `welcome` or `refuse`,
- * because there may be no room for it, and only the node knows whether it serves clients.
+ * because there may be no room for it, and only the node knows whether it serves clients. `checkCopy` comes before `admitPeer`,
+ * which would note the address of a copy.
  */
 export async function answerHandshake(
   socket: FrameSocket,
   context: TcpContext,
+  checkCopy: (introduced: Introduced) => Promise<PeerRefusal | undefined>,
 ): Promise<HandshakeResult> {
   const [role, magic, version, clusterId, expected, ...identity] = parse(await socket.nextFrame());
   if (magic !== MAGIC || version !== WIRE_VERSION) {
@@ -75,7 +77,9 @@ export async function answerHandshake(
   if (introduced !== undefined) {
     const refusal =
       expected === context.name
-        ? checkPeer(socket, context, introduced.peer)
+        ? (checkCertificate(socket, name) ??
+          (await checkCopy(introduced)) ??
+          context.handler.admitPeer(introduced.peer))
         : wrongNode(
             `the member at this address is ${context.name}, not ${expected}: check the address of ${expected} in the list of members`,
           );
@@ -99,9 +103,9 @@ export async function greetAsPeer(
   context: TcpContext,
   expected: string,
 ): Promise<PeerResult> {
-  const { clusterId, handler } = context;
-  const identity = fieldsOf(handler.introduce());
-  socket.send(message("peer", MAGIC, WIRE_VERSION, clusterId, expected, ...identity));
+  socket.send(
+    message("peer", MAGIC, WIRE_VERSION, context.clusterId, expected, ...fieldsOf(context)),
+  );
   const answer = await answerTo(socket);
   if (answer.type === "refused") return refusedBy(expected, answer.refusal);
   const { peer } = answer;
@@ -121,12 +125,12 @@ export async function greetAs(
   socket: FrameSocket,
   address: string,
   clusterId: string,
-): Promise<PeerIdentity> {
+): Promise<Introduced> {
   socket.send(message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID())));
   const answer = await answerTo(socket);
   const refusal =
     answer.type === "refused" ? answer.refusal : checkCertificate(socket, answer.peer.name);
-  if (answer.type === "peer" && refusal === undefined) return answer.peer;
+  if (answer.type === "peer" && refusal === undefined) return answer;
   throw new RaftError(
     refusal?.code ?? "RAFT_HANDSHAKE_REFUSED",
     `no connection to ${address}: ${refusal?.reason}`,
@@ -181,24 +185,26 @@ function refusedBy(name: string, refusal: PeerRefusal): Refused {
   return { type: "refused", name, problem, refusal };
 }
 
-export function welcome({ handler }: TcpContext): Frame {
-  return message("welcome", ...fieldsOf(handler.introduce()));
+export function welcome(context: TcpContext): Frame {
+  return message("welcome", ...fieldsOf(context));
 }
 
-function fieldsOf({
-  name,
-  nodeId,
-  clusterUid,
-  address,
-  formatVersion,
-  stateMachine = "",
-}: PeerIdentity): readonly string[] {
+function fieldsOf({ handler, run }: TcpContext): readonly string[] {
+  const {
+    name,
+    nodeId,
+    clusterUid,
+    address,
+    formatVersion,
+    stateMachine = "",
+  } = handler.introduce();
   const numbers = [formatVersion, KEEP_ALIVE_MS].map(String);
-  return [name, nodeId, clusterUid, address, ...numbers, stateMachine];
+  return [name, nodeId, clusterUid, address, ...numbers, stateMachine, run];
 }
 
 function introducedBy(fields: readonly string[]): Introduced {
-  const [name = "", nodeId = "", clusterUid, address, version, interval, machine] = fields;
+  const [name = "", nodeId = "", clusterUid, address, version, interval, machine, run = ""] =
+    fields;
   const formatVersion = Number(version);
   const keepAliveMs = Number(interval ?? OLD_KEEP_ALIVE_MS);
   // The certificate proves only the name. Without this check, a member could act as a store of another member.
@@ -210,7 +216,7 @@ function introducedBy(fields: readonly string[]): Introduced {
   }
   const stateMachine = machine === "" ? undefined : machine;
   const peer = { name, nodeId, clusterUid, address, formatVersion, stateMachine };
-  return { type: "peer", peer, keepAliveMs };
+  return { type: "peer", peer, keepAliveMs, run };
 }
 
 function message(...fields: readonly string[]): Frame {
@@ -236,6 +242,7 @@ function parse(frame: Uint8Array): readonly string[] {
 
 const REFUSAL_CODES = [
   "RAFT_REMOVED",
+  "RAFT_COPIED_DATA",
   "RAFT_WRONG_CLUSTER",
   "RAFT_WRONG_NODE",
   "RAFT_WRONG_STATE_MACHINE",

@@ -24,6 +24,8 @@ export interface TcpContext extends TransportContext {
   readonly handler: TransportHandler;
   readonly tls: SecureContext | undefined;
   readonly log: LogOnce;
+  /** Random id of this start of the member. */
+  readonly run: string;
 }
 
 /** A member that has introduced itself. */
@@ -32,6 +34,8 @@ export interface Introduced {
   readonly peer: PeerIdentity;
   /** Interval at which the member sends keep-alive frames, in milliseconds. */
   readonly keepAliveMs: number;
+  /** Random id of its current start, or `""` if the member is too old to say it. */
+  readonly run: string;
 }
 
 /** Number of the peer's keep-alive intervals without received data after which the connection is closed. */
@@ -42,6 +46,7 @@ const KEEP_ALIVE = Buffer.from([0xc0]);
 
 export class PeerLink {
   readonly peer: PeerIdentity;
+  readonly run: string;
   /** Maximum time without received data, in milliseconds. */
   readonly #maxSilenceMs: number;
   readonly #socket: FrameSocket;
@@ -59,13 +64,14 @@ export class PeerLink {
   /** `onClose` is called once, when the connection has ended. */
   constructor(
     socket: FrameSocket,
-    { peer, keepAliveMs }: Introduced,
+    { peer, keepAliveMs, run }: Introduced,
     context: TcpContext,
     onClose: (error: Error | undefined) => void,
   ) {
     socket.limit(PEER_LIMITS);
     this.#socket = socket;
     this.peer = peer;
+    this.run = run;
     this.#maxSilenceMs = SILENT_INTERVALS * keepAliveMs;
     this.#context = context;
     this.#onClose = onClose;

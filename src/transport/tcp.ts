@@ -14,8 +14,10 @@
  * the same name can be connected.
  */
 
+import { randomUUID } from "node:crypto";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
+import { deadlineSignal } from "../interfaces/clock.ts";
 import { isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
@@ -65,6 +67,9 @@ export interface TcpTransportOptions {
    */
   readonly maxClients?: number | undefined;
 }
+
+/** Maximum time in milliseconds to find out whether the former process of a member still runs. The new one waits meanwhile. */
+const ORIGINAL_TIMEOUT_MS = 1000;
 
 const rules: Rules<keyof TcpTransportOptions> = {
   listen: hostAndPort,
@@ -128,7 +133,7 @@ export class TcpTransport implements Transport {
       );
     }
     const log = new LogOnce(context.logger);
-    const ours: TcpContext = { ...context, handler, tls: this.#tls, log };
+    const ours: TcpContext = { ...context, handler, tls: this.#tls, log, run: randomUUID() };
     this.#server = new TcpServer({
       address,
       tls,
@@ -153,6 +158,10 @@ export class TcpTransport implements Transport {
   }
 
   async identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
+    return (await this.#ask(address, signal)).peer;
+  }
+
+  async #ask(address: string, signal: AbortSignal): Promise<Introduced> {
     const context = this.#context;
     if (context === undefined || this.#closed !== undefined) throw notRunning();
     const controller = new AbortController();
@@ -219,7 +228,7 @@ export class TcpTransport implements Transport {
   /** Performs the handshake of an accepted socket. Calls `keep` if it belongs to a peer or a client. */
   async #accept(accepted: Socket, context: TcpContext, keep: () => void): Promise<void> {
     const socket = new FrameSocket(accepted);
-    const result = await answerHandshake(socket, context);
+    const result = await answerHandshake(socket, context, (peer) => this.#checkCopy(peer, context));
     if (socket.isClosed || this.#closed !== undefined) return;
     if (result.type === "peer") {
       keep();
@@ -231,6 +240,28 @@ export class TcpTransport implements Transport {
       else this.#endRefused(socket, refuse(socket, "a client", refusal));
     } else if (result.type === "answered") socket.end();
     else this.#endRefused(socket, result);
+  }
+
+  /**
+   * Refuses a peer if another process with the same id is connected, and still answers. The two have copies of one disk, and could
+   * both vote in one term. A connection alone proves nothing: it stays open for a while after a power failure.
+   */
+  async #checkCopy(
+    { peer, run }: Introduced,
+    { clock }: TcpContext,
+  ): Promise<PeerRefusal | undefined> {
+    const { name, nodeId, address } = peer;
+    const links = [this.#peers.get(name)?.link, this.#accepted.get(nodeId)];
+    const former = links.find((link) => link?.peer.nodeId === nodeId && link.run !== run);
+    if (former === undefined) return undefined;
+    const deadline = deadlineSignal(clock, ORIGINAL_TIMEOUT_MS, undefined);
+    const answer = await this.#ask(former.peer.address, deadline.signal).catch(() => undefined);
+    deadline.dispose();
+    if (answer?.peer.nodeId !== nodeId || answer.run !== former.run) return undefined;
+    const reason =
+      `${name} is already running at ${former.peer.address}, and a second process, with the address ${address}, has a copy of its data: ` +
+      `do not start the copy again. A new member needs an empty folder and a name of its own. To move ${name}, stop it before you copy its data`;
+    return { code: "RAFT_COPIED_DATA", reason };
   }
 
   /** Closes the connection of another client if that is necessary and fair. Returns the reason if the new client must be refused. */

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../src/cli/ports.ts";
+import { RaftClient } from "../../src/client/client.ts";
 import type { ClientHost } from "../../src/client/server.ts";
 import type { RemoteStatus } from "../../src/client/status.ts";
 import type { MemberStatus } from "../../src/interfaces/members.ts";
@@ -68,6 +69,7 @@ test(
   2 * MINUTE,
 );
 
+const NOWHERE = "[::1]:1";
 const PRESENT = { entriesBehind: 0, lastHeardMs: 20 };
 
 function member(id: string, known: Partial<MemberStatus> = {}): MemberStatus {
@@ -78,8 +80,11 @@ function member(id: string, known: Partial<MemberStatus> = {}): MemberStatus {
 const never = (): Promise<never> => new Promise(() => undefined);
 
 /** Starts a member that returns this status and never ends a change. Returns the option for its address. */
-async function answering(status: Partial<RemoteStatus>): Promise<readonly string[]> {
-  const transport = new TcpTransport({ listen: "127.0.0.1:0" });
+async function answering(
+  status: Partial<RemoteStatus>,
+  maxClients?: number,
+): Promise<readonly string[]> {
+  const transport = new TcpTransport({ listen: "127.0.0.1:0", maxClients });
   const full: RemoteStatus = {
     id: "n1",
     address: "n1:7000",
@@ -139,7 +144,7 @@ describe("the output of quorate members", () => {
       members: [
         member("n1"),
         member("n2", { entriesBehind: 1, lastHeardMs: 2900 }),
-        member("n3", { entriesBehind: 40, lastHeardMs: 65_000 }),
+        member("n3", { address: NOWHERE, entriesBehind: 40, lastHeardMs: 65_000 }),
         member("n4", { entriesBehind: 5, learner: true, lastHeardMs: 7 }),
       ],
       waitingFor: "n4 must first receive the log",
@@ -149,14 +154,16 @@ describe("the output of quorate members", () => {
       stdout: `MEMBER  ADDRESS  ROLE     BEHIND      LAST HEARD
 n1      n1:7000  leader   -           -
 n2      n2:7000  voter    1 entry     3 s ago
-n3      n3:7000  voter    40 entries  65 s ago
+n3      [::1]:1  voter    40 entries  65 s ago
 n4      n4:7000  learner  5 entries   7 ms ago
 
 A change is in progress: n4 must first receive the log
 To cancel it: quorate members cancel
 
-n3 does not respond. Start it again with its data. If the data is lost, start it with an empty folder, and then:
+n3 does not respond at [::1]:1. The end of its log says why it has stopped.
+After RAFT_COPIED_DATA or RAFT_CORRUPT, or if its data is lost, start it with an empty folder, and then:
   quorate members replace n3
+In other cases, remove the cause and restart it.
 `,
       stderr: "",
     });
@@ -168,18 +175,72 @@ n3 does not respond. Start it again with its data. If the data is lost, start it
     });
   });
 
+  test("says what runs at the address of a member that does not answer the leader", async () => {
+    const found = async (id: string, status: Partial<RemoteStatus>): Promise<MemberStatus> => {
+      const [, address = ""] = await answering({ id, role: "follower", ...status });
+      return member(id, { address, entriesBehind: 1 });
+    };
+    const others = [
+      await found("n2", {}),
+      await found("n3", { clusterUid: "other" }),
+      await found("n4", { id: "n9" }),
+    ];
+
+    const { stdout } = await quorate("members", ...(await answering({ members: others })));
+
+    expect(stdout).toMatch(/n2 runs at \S+, but does not answer n1\. Check the network/);
+    expect(stdout).toMatch(/n3 at \S+ runs with the data of another cluster/);
+    expect(stdout).toMatch(/n4 at \S+ is not there: the process at this address is n9/);
+    expect(stdout).not.toContain("replace");
+  });
+
   test("says what to do if no member leads", async () => {
-    const place = await answering({ role: "follower", leaderHint: undefined });
+    const [, empty = ""] = await answering({ id: "n3", role: "follower", clusterUid: "" });
+    const members = [
+      member("n1"),
+      member("n2", { address: NOWHERE }),
+      member("n3", { address: empty }),
+    ];
+    const place = await answering({ role: "follower", leaderHint: undefined, members });
     const { code, stdout } = await quorate("members", "--timeout", "2000", ...place);
-    expect(stdout).toMatch(
-      /\n\nNo member leads, according to n1\. Start members until a majority is running\.\n$/,
-    );
+    expect(stdout).toContain(`
+No member leads, according to n1. A majority must run with its data, and reach each other.
+  n2 at [::1]:1 does not answer
+  n3 at ${empty} runs with an empty folder
+If the data of a majority is lost, see "quorate help recover".
+`);
     expect(code).toBe(1);
+  });
+
+  test("names the leader and the reason if the leader has no room for clients", async () => {
+    const [, address = ""] = await answering({}, 1);
+    await using other = RaftClient.connect(address);
+    // A client that waits for an answer keeps its place.
+    void other.cancelMemberChange({ timeoutMs: MINUTE }).catch(() => undefined);
+    await other.status();
+    const place = await answering({
+      id: "n2",
+      role: "follower",
+      leaderHint: { id: "n1", address },
+    });
+
+    const { code, stdout } = await quorate("members", "--timeout", "1000", ...place);
+
+    expect(stdout).toMatch(
+      /n1 leads, according to n2, but has not answered .* no room for more clients/,
+    );
+    expect(code).toBe(0);
   });
 
   test("says what a member without a cluster waits for", async () => {
     const waitingFor = "the first start needs all members: start n2";
-    const place = await answering({ role: "follower", members: [], clusterUid: "", waitingFor });
+    const place = await answering({
+      role: "follower",
+      members: [],
+      clusterUid: "",
+      waitingFor,
+      leaderHint: undefined,
+    });
     expect(await quorate("members", "--timeout", "2000", ...place)).toMatchObject({
       code: 1,
       stdout: `n1 at n1:7000 does not belong to a cluster yet: ${waitingFor}\n`,

@@ -150,7 +150,7 @@ test("rule 30: the commit index in a heartbeat is at most the leader's commit in
 
 test("rule 30: a server stops if a heartbeat commits an entry that it does not have", () => {
   const a = new Server({ log: [1], term: 1 });
-  expect(() => a.receive(from("b", 1).heartbeat(2))).toThrow("wiped");
+  expect(() => a.receive(from("b", 1).heartbeat(2))).toThrow("has lost entries");
 });
 
 test("followers learn what is committed soon after, although the next regular heartbeat is not due", () => {
