@@ -8,11 +8,12 @@ import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { CoordinationCalls } from "../kv/coordination-calls.ts";
+import { STORE_NAME } from "../kv/name.ts";
 import { Feed } from "./feed.ts";
 import { Load } from "./load.ts";
 import { readLocks } from "./locks.ts";
 import { readQueues } from "./queues.ts";
-import { answerOf, knownMembers, viewOf } from "./members.ts";
+import { answerOf, knownMembers, stateMachineOf, viewOf } from "./members.ts";
 import type { Playground } from "./playground.ts";
 import { Probe } from "./probe.ts";
 import type { LockList, QueueState } from "./state.ts";
@@ -48,6 +49,7 @@ export class Collector {
   /** One for each address. */
   #probes: readonly Probe[];
   #known: readonly MemberStatus[] = [];
+  #stateMachine: string | undefined;
   #locks: LockList | undefined;
   #queues: readonly QueueState[] | undefined;
   #storeReadAt = -Infinity;
@@ -91,6 +93,8 @@ export class Collector {
 
     this.#known = knownMembers(this.#probes, this.#known);
     this.#updateProbes();
+    this.#stateMachine = stateMachineOf(this.#probes, this.#known) ?? this.#stateMachine;
+    const name = this.#stateMachine;
     const members = viewOf(this.#probes, this.#known, playground?.controls);
     const now = clock.now();
     if (this.#probes.every(({ isNew }) => !isNew)) this.#timeline.record(now, members);
@@ -99,6 +103,7 @@ export class Collector {
       now,
       timelineMs: TIMELINE_MS,
       allowsChanges,
+      stateMachine: name === undefined ? undefined : { name, isStore: name === STORE_NAME },
       members,
       spans: this.#timeline.spans,
       notes: this.#timeline.notes,
@@ -131,6 +136,7 @@ export class Collector {
   /** Reads locks and queues only while a page shows them. While the cluster has no leader, the page keeps the last ones. */
   async #readStore(): Promise<void> {
     const { calls, clock } = this.#options;
+    if (this.#stateMachine !== STORE_NAME) return;
     if (this.feed.size === 0 || clock.now() - this.#storeReadAt < STORE_INTERVAL_MS) return;
     this.#storeReadAt = clock.now();
     const options = { timeoutMs: STORE_INTERVAL_MS };

@@ -18,6 +18,7 @@ export const HTML: string = `<!doctype html>
 <body>
 <header>
 <h1>quorate</h1>
+<p id="state-machine"></p>
 <p id="connection">Connecting</p>
 </header>
 <main>
@@ -43,7 +44,7 @@ export const HTML: string = `<!doctype html>
 </section>
 </div>
 <div id="details">
-<section id="keys" aria-labelledby="keys-title">
+<section id="keys" aria-labelledby="keys-title" hidden>
 <div class="bar">
 <h2 id="keys-title">Keys</h2>
 <input id="prefix" type="search" placeholder="Prefix" aria-label="Show keys with this prefix" autocomplete="off" spellcheck="false">
@@ -53,12 +54,12 @@ export const HTML: string = `<!doctype html>
 <p class="empty"></p>
 <button id="more-keys" hidden>More keys</button>
 </section>
-<section id="locks" aria-labelledby="locks-title">
+<section id="locks" aria-labelledby="locks-title" hidden>
 <h2 id="locks-title">Locks</h2>
 <ul role="list"></ul>
 <p class="empty"></p>
 </section>
-<section id="queues" aria-labelledby="queues-title">
+<section id="queues" aria-labelledby="queues-title" hidden>
 <h2 id="queues-title">Queues</h2>
 <ul role="list"></ul>
 <p class="empty"></p>

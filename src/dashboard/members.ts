@@ -2,6 +2,7 @@
 
 import type { RemoteStatus } from "../client/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
+import { STORE_NAME } from "../kv/name.ts";
 import type { Control, Member } from "./state.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";
@@ -29,6 +30,17 @@ export function knownMembers(
     .flatMap(({ status }) => (status === undefined || status.members.length === 0 ? [] : [status]));
   const newest = statuses.toSorted((a, b) => b.commitIndex - a.commitIndex)[0];
   return (leaderOf(statuses) ?? newest)?.members ?? before;
+}
+
+/** Returns the name of the state machine that the known members run, or `undefined` if none of them has answered. */
+export function stateMachineOf(
+  answers: readonly Answer[],
+  known: readonly MemberStatus[],
+): string | undefined {
+  const statuses = known.flatMap((member) => answerOf(member, answers)?.status ?? []);
+  const status = leaderOf(statuses) ?? statuses[0];
+  // Members that are too old to say it are taken for members of the store.
+  return status && (status.stateMachine ?? STORE_NAME);
 }
 
 /** Returns the leader with the highest term: an older one may not know yet that it was replaced. */
@@ -104,6 +116,7 @@ function memberFrom(
     kind,
     state: isAnswering && status !== undefined ? status.role : "silent",
     term: status?.currentTerm ?? 0,
+    leader: isAnswering ? status?.leaderHint?.id : undefined,
     log: status && {
       first: status.firstIndex,
       last: status.lastIndex,

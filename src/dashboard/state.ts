@@ -40,6 +40,8 @@ export interface Member {
   readonly state: MemberState;
   /** 0 if the member has never answered. */
   readonly term: number;
+  /** The leader according to this member. `undefined` if it knows none, or does not answer. */
+  readonly leader: string | undefined;
   readonly log: LogPosition | undefined;
   /** `undefined` if the member does not measure it. */
   readonly disk: Disk | undefined;
@@ -145,6 +147,8 @@ export interface DashboardState {
   readonly timelineMs: number;
   /** Whether the page may change keys. */
   readonly allowsChanges: boolean;
+  /** The state machine of the cluster, or `undefined` if no member has answered yet. Only the store has keys, locks and queues. */
+  readonly stateMachine: { readonly name: string; readonly isStore: boolean } | undefined;
   readonly members: readonly Member[];
   /** The last minutes of each member, by its id. */
   readonly spans: Readonly<Record<string, readonly Span[]>>;

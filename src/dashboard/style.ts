@@ -96,6 +96,8 @@ small.low { color: var(--warning); font-weight: 600; }
 #counter .hint { margin-top: 6px; }
 
 #details { display: grid; grid-template-columns: minmax(0, 3fr) minmax(0, 2fr); gap: 0 12px; align-items: start; }
+#details:has(#keys[hidden]) { grid-template-columns: minmax(0, 1fr); }
+#state-machine { margin-right: auto; align-self: baseline; font-size: 13px; color: var(--dim); }
 #keys { grid-row: span 4; }
 #prefix { width: 180px; }
 #keys ul { margin: 6px -8px 0; }

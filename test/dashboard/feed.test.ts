@@ -13,6 +13,7 @@ const STATE: DashboardState = {
   locks: undefined,
   queues: undefined,
   counter: undefined,
+  stateMachine: undefined,
 };
 
 /** A page that reads nothing until the test says so. */

@@ -4,6 +4,9 @@ import { request } from "node:http";
 import type { IncomingMessage, RequestOptions } from "node:http";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
+import { withClients } from "../../src/client/index.ts";
+import { jsonState, memoryStorage, RaftNode } from "../../src/index.ts";
+import { TcpTransport } from "../../src/transport/tcp.ts";
 import {
   endpointsFrom,
   freePorts,
@@ -57,6 +60,10 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   await page.getByRole("button", { name: "Save" }).click();
   await page.locator("#keys li", { hasText: "changed on the page" }).waitFor();
 
+  // The list follows the writes of other clients.
+  await quorate("kv", "put", "later", "from a terminal", "--endpoints", endpointsFrom(basePort));
+  await page.locator("#keys li", { hasText: "from a terminal" }).waitFor();
+
   const leader = (await page.locator("#members li.leader").getAttribute("data-member")) ?? "";
   await page.getByRole("button", { name: `Kill ${leader}` }).click();
   await page.locator(`#members li.leader:not([data-member="${leader}"])`).waitFor();
@@ -76,6 +83,41 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   expect(urls.filter((url) => !url.startsWith(link) && !url.startsWith("data:"))).toEqual([]);
   program.signal("SIGINT");
   expect(await program.ended).toMatchObject({ code: 0 });
+});
+
+test("the page shows the members of any state machine, and leaves out what only the store has", async ({
+  skip,
+}) => {
+  skip(CHROMIUM === undefined, WHY_NOT);
+  const port = await freePorts();
+  const [address, other] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`];
+  const optionsOf = (id: string) => ({
+    id,
+    members: [
+      { id: "n1", address },
+      { id: "n2", address: other },
+    ],
+    ...withClients(jsonState({ name: "tally", initial: {}, apply: () => null })),
+    storage: memoryStorage(),
+    transport: new TcpTransport(),
+  });
+  await using n1 = await RaftNode.start(optionsOf("n1"));
+  await using n2 = await RaftNode.start({ ...optionsOf("n2"), onClient: undefined });
+  await n2.ready();
+  if (n1.status().role === "leader") await n1.transferLeadership("n2");
+  const link = await linkOf(new Program("dashboard", "--allow-changes", "--endpoints", address));
+  const browser = await chromium.launch(CHROMIUM_OPTIONS);
+  onTestFinished(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(PATIENCE_MS);
+
+  await page.goto(link);
+
+  await page.getByText("State machine: tally").waitFor();
+  await page.locator('#members li[data-member="n1"]').waitFor();
+  // A leader that refuses the page is not reported as missing.
+  await page.locator("#summary", { hasText: /n2 leads.*n2 serves no clients/ }).waitFor();
+  expect(await page.locator("#details h2:visible").allInnerTexts()).toEqual(["Events"]);
 });
 
 /** Sends a request to the page. Resolves with the answer, whose body is discarded. */

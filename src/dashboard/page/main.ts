@@ -25,10 +25,19 @@ function show(state: DashboardState): void {
   showSummary(shown);
   showMembers(shown);
   showLoad(shown);
-  showKeys(shown);
-  showLocks(shown);
-  showQueues(shown);
+  showStateMachine(shown);
   showNotes(shown);
+}
+
+/** Shows the content of the key-value store, or only the name of another state machine. */
+function showStateMachine(state: DashboardState): void {
+  const { name, isStore = false } = state.stateMachine ?? {};
+  setText(find("#state-machine"), isStore || name === undefined ? "" : `State machine: ${name}`);
+  for (const section of ["#keys", "#locks", "#queues"]) find(section).hidden = !isStore;
+  if (!isStore) return;
+  showKeys(state);
+  showLocks(state);
+  showQueues(state);
 }
 
 period.addEventListener("change", () => {

@@ -34,6 +34,13 @@ function summaryOf(members: readonly Member[]): Summary {
   const cutOff = members.filter(({ control }) => control === "cut-off");
   const working = voters.filter((one) => !silent.includes(one) && !cutOff.includes(one)).length;
   const leader = leaderOf(members.filter((one) => !cutOff.includes(one)));
+  const named = silent.find(
+    ({ id, control }) => control === undefined && members.some((one) => one.leader === id),
+  );
+  if (leader === undefined && named !== undefined) {
+    const text = `The other members follow it, but it does not answer this page: ${named.problem ?? "the reason is unknown"}.`;
+    return { type: "warning", title: `${named.id} leads`, text };
+  }
   if (leader === undefined) {
     const text =
       working < majority
