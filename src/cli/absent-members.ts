@@ -8,7 +8,7 @@ import type { Report } from "./status-command.ts";
 /** Asks the process at an address for its status, once. */
 export type Ask = (address: string) => Promise<Report>;
 
-/** What is found at the address of a member. */
+/** The process at the address of a member. */
 type Finding =
   /** `empty`: the process has the name of the member, but no cluster. */
   | { readonly type: "running" | "silent" | "empty" }
@@ -16,6 +16,20 @@ type Finding =
 
 /** Time in milliseconds after which a member that has not answered the leader is reported as silent. */
 const SILENT_MS = 3000;
+
+/** Returns the status of an endpoint that knows a leader, or else has a cluster, or else answers at all. */
+export async function bestInformed(
+  endpoints: readonly string[],
+  ask: Ask,
+): Promise<RemoteStatus | undefined> {
+  const reports = await Promise.all(endpoints.map(ask));
+  const all = reports.flatMap((report) => ("status" in report ? [report.status] : []));
+  return (
+    all.find(({ leaderHint }) => leaderHint !== undefined) ??
+    all.find(({ members }) => members.length > 0) ??
+    all[0]
+  );
+}
 
 /** Returns lines about the members that do not answer this leader. */
 export async function remarksOnSilent(leader: RemoteStatus, ask: Ask): Promise<readonly string[]> {

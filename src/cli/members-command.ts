@@ -7,7 +7,7 @@ import type { MemberChange, MembersChanged, MemberStatus } from "../interfaces/m
 import { isRaftError } from "../errors.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { addressFrom } from "../util/address.ts";
-import { remarksOnSilent, remarksWithoutLeader } from "./absent-members.ts";
+import { bestInformed, remarksOnSilent, remarksWithoutLeader } from "./absent-members.ts";
 import type { Ask } from "./absent-members.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";
@@ -63,7 +63,7 @@ export async function members(args: readonly string[]): Promise<number> {
   const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), tls);
   const isJson = values.json === true;
   try {
-    if (action === undefined) return await list(client, isJson, askAt);
+    if (action === undefined) return await list(client, endpoints, isJson, askAt);
     const { index, text, members: now } = await action.run(client, operands, !!values.learner);
     print(isJson ? JSON.stringify({ index, members: now }) : `${text}\n${summaryOf(now)}`);
     return 0;
@@ -150,15 +150,18 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
 }
 
 /** Prints the members according to the leader. If no leader answers, prints what another member knows. */
-async function list(client: RaftClient, isJson: boolean, askAt: Ask): Promise<number> {
+async function list(
+  client: RaftClient,
+  endpoints: readonly string[],
+  isJson: boolean,
+  askAt: Ask,
+): Promise<number> {
   const [leader, first] = await Promise.allSettled([client.waitForLeader(), client.status()]);
   const answer = leader.status === "fulfilled" ? leader : first;
   if (answer.status === "rejected") throw answer.reason;
   // The first answer is as old as the timeout, and a leader may have failed or been elected since.
-  const status =
-    answer === leader
-      ? answer.value
-      : await client.status({ timeoutMs: QUESTION_MS }).catch(() => answer.value);
+  const fresh = answer === leader ? undefined : await bestInformed(endpoints, askAt);
+  const status = fresh ?? answer.value;
   const { leaderHint = null, members: known, waitingFor = null } = status;
   if (isJson) print(JSON.stringify({ leader: leaderHint, members: known, waitingFor }));
   else {

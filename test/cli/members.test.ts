@@ -195,7 +195,13 @@ In other cases, remove the cause and restart it.
   });
 
   test("says what to do if no member leads", async () => {
-    const [, empty = ""] = await answering({ id: "n3", role: "follower", clusterUid: "" });
+    const [, empty = ""] = await answering({
+      id: "n3",
+      role: "follower",
+      clusterUid: "",
+      members: [],
+      leaderHint: undefined,
+    });
     const members = [
       member("n1"),
       member("n2", { address: NOWHERE }),
