@@ -228,6 +228,11 @@ export class Driver<Result, Query, Answer> {
     if (this.members.announce(peer, configurationOf(this.raft.state))) this.#wantTurn();
   }
 
+  /** Notes that the peer of this name refuses this member. */
+  onRefused(name: string, reason: string): void {
+    this.#founder.onRefused(name, reason);
+  }
+
   /** Queues an input of the node itself. It is never refused. */
   report(input: Input): void {
     if (this.#isStopped) return;

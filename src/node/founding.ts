@@ -36,6 +36,8 @@ export class Founder {
   /** The cluster that is on disk, or `""`. */
   #clusterUid = "";
   #waitingFor: string | undefined;
+  /** The last refusal of each listed member that has not been heard from since, by name. */
+  readonly #refusals = new Map<string, string>();
   #timer: Timer | undefined;
   readonly #ended = new AbortController();
 
@@ -46,7 +48,16 @@ export class Founder {
 
   /** Explains what the member waits for, if it has no cluster yet. */
   get waitingFor(): string | undefined {
-    return this.#waitingFor;
+    if (this.#waitingFor === undefined) return undefined;
+    const refusals = [...this.#refusals].map(
+      ([name, reason]) => `${name} has refused this member: ${reason}`,
+    );
+    return refusals.length > 0 ? refusals.join("; ") : this.#waitingFor;
+  }
+
+  /** Notes that a listed member refuses this one, so that the operator is not told to start it. */
+  onRefused(name: string, reason: string): void {
+    if (this.#founding.addresses.has(name)) this.#refusals.set(name, reason);
   }
 
   stop(): void {
@@ -78,6 +89,7 @@ export class Founder {
     }
     if (this.#stage === "ended" || state.id !== from) return;
     const name = nameOf(from);
+    this.#refusals.delete(name);
     const known = this.#founding.heard.get(name);
     // Two processes have this name, and would replace each other's state all the time. The one with a cluster counts while it runs.
     const isOther = known !== undefined && known.id !== from;

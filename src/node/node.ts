@@ -420,6 +420,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
       return this.#fail(removedError(reason));
     }
     if (code === "RAFT_COPIED_DATA") return this.#fail(new RaftError(code, reason));
+    this.#driver.onRefused(peer, reason);
     this.#settings.logger.error(`${peer} refuses ${this.id}: ${code}: ${reason}`);
   }
 }

@@ -109,6 +109,7 @@ test("members with different state machines found no cluster, and say why", asyn
     () => expect(lines.join()).toMatch(/"phonebook", but n1 at \S+ runs "counter"/),
     10_000,
   );
+  expect(first.node.status().waitingFor).toMatch(/^n2 has refused this member: .*"phonebook"/);
   expect([first.node.status().lastIndex, second.node.status().lastIndex]).toEqual([0, 0]);
 });
 
