@@ -15,7 +15,6 @@ import { seedFrom } from "./random.ts";
 import type { ChangeAnswer, Proposed, ReadEntries, ReadOutcome, SendSnapshot } from "./ready.ts";
 import type {
   Configuration,
-  HardState,
   LogIndex,
   NodeId,
   Role,
@@ -257,7 +256,7 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     snapshot,
     role: "follower",
     leader: undefined,
-    commitIndex: storedCommit(hardState, stored),
+    commitIndex: storedCommit(stored),
     lastApplied: 0,
     applying: undefined,
     electionDeadline: Infinity,
@@ -279,10 +278,10 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
 /**
  * The commit index after a restart: everything in the snapshot is committed, and so is the log up to the stored index.
  */
-function storedCommit(hardState: HardState, stored: StoredState): LogIndex {
+export function storedCommit(stored: StoredState): LogIndex {
   return Math.max(
     stored.snapshot.lastIncluded.index,
-    Math.min(hardState.commitIndex, stored.lastIndex),
+    Math.min(stored.hardState.commitIndex, stored.lastIndex),
   );
 }
 

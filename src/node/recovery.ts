@@ -10,9 +10,15 @@
 
 import { nameOf } from "../core/founding.ts";
 import { isUpToDate } from "../core/log.ts";
-import { activeConfiguration, configurationsSince, membersOf } from "../core/membership.ts";
+import {
+  activeConfiguration,
+  configurationsSince,
+  isElectable,
+  membersOf,
+} from "../core/membership.ts";
 import { hasQuorum } from "../core/quorum.ts";
-import type { EntryId, LogIndex, Member, SnapshotMeta, StoredState } from "../core/types.ts";
+import { storedCommit } from "../core/state.ts";
+import type { EntryId, LogIndex, Member, SnapshotMeta, StoredState, Term } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
@@ -69,7 +75,7 @@ export function mostRecent<Each extends Survivor>(
  * all committed entries.
  */
 export function mostRecentCopy<Each extends Survivor>(copies: readonly Each[]): Each {
-  const best = copies.reduce((former, each) =>
+  const best = withAllCommitted(copies).reduce((former, each) =>
     isUpToDate(lastOf(former), lastOf(each)) ? former : each,
   );
   for (const copy of copies) assertSameCluster(copy, best);
@@ -168,8 +174,8 @@ function firstSnapshot(
 }
 
 /** Returns the names in the last committed configuration and in all later ones. */
-function membersOfLast({ configurations, hardState }: StoredState): readonly string[] {
-  const last = configurationsSince(configurations, hardState.commitIndex);
+function membersOfLast(state: StoredState): readonly string[] {
+  const last = configurationsSince(state.configurations, storedCommit(state));
   const ids = last.flatMap(({ configuration }) => membersOf(configuration)).map(({ id }) => id);
   return [...new Set(ids.map(nameOf))];
 }
@@ -188,10 +194,29 @@ function assertAllKnown(
   refuseIfAny(missing, "neither given nor declared lost");
 }
 
-/** Whether the survivors can elect this one: a quorum of its voters is left, and none of them has a more recent log. */
+/**
+ * Returns the survivors that have every entry that one of them knows to be committed. A log with a later last term can lack such an
+ * entry, if the entry was committed in a still later term (figure 8).
+ */
+function withAllCommitted<Each extends Survivor>(survivors: readonly Each[]): readonly Each[] {
+  const commitOf = ({ state }: Survivor): LogIndex => storedCommit(state);
+  const witness = survivors.reduce((most, each) => (commitOf(each) > commitOf(most) ? each : most));
+  const index = commitOf(witness);
+  const termOf = ({ state: { runs, compacted } }: Survivor): Term =>
+    runs.findLast(({ firstIndex }) => firstIndex <= index)?.term ?? compacted.term;
+  return survivors.filter(
+    (each) =>
+      commitOf(each) === index ||
+      (each.state.lastIndex >= index && termOf(each) === termOf(witness)),
+  );
+}
+
+/** Whether the survivors can elect this one: it may be a candidate, and a quorum of its voters is left that has no more recent log. */
 function canWin(candidate: Survivor, survivors: readonly Survivor[]): boolean {
+  const { configurations } = candidate.state;
+  if (!isElectable(configurations, storedCommit(candidate.state), candidate.id)) return false;
   const voters = survivors.filter((each) => isUpToDate(lastOf(candidate), lastOf(each)));
-  const configuration = activeConfiguration(candidate.state.configurations);
+  const configuration = activeConfiguration(configurations);
   return hasQuorum(configuration, (id) => voters.some((voter) => voter.id === id));
 }
 

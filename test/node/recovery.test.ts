@@ -62,6 +62,24 @@ describe("the member that a new cluster begins with", () => {
     expect(mostRecent(survivors, ["n3", "n4", "n5"]).id).toBe("n2/1");
   });
 
+  test("rule 96: a later last term does not count if another survivor knows that this entry has lost (figure 8)", () => {
+    const { id, state } = survivor("n1", [2, 10], five);
+    const hardState = { currentTerm: 4, votedFor: undefined, commitIndex: 10 };
+    const survivors = [survivor("n2", [3, 10], five), { id, state: { ...state, hardState } }];
+    expect(mostRecent(survivors, ["n3", "n4", "n5"]).id).toBe("n1/1");
+  });
+
+  test("a cluster can be recovered if only a learner has the configuration in which a majority is left", () => {
+    const { voters: learners } = configurationOf(["n4"]);
+    const { voters: votersOutgoing } = configurationOf(["n1", "n2", "n3"]);
+    const joint = configurationOf(["n1"], { votersOutgoing, learners });
+    const last = configurationOf(["n1"], { learners });
+    const { id, state } = survivor("n4", [2, 6], joint);
+    const configurations = [...state.configurations, { index: 6, configuration: last }];
+    const survivors = [survivor("n1", [2, 5], joint), { id, state: { ...state, configurations } }];
+    expect(mostRecent(survivors, ["n2", "n3"]).id).toBe("n4/1");
+  });
+
   test("a joint configuration without a majority of its old voters can be recovered", () => {
     const { voters: votersOutgoing } = configurationOf(["n2", "n3", "n4"]);
     const joint = configurationOf(["n1"], { votersOutgoing });
