@@ -28,6 +28,14 @@ const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
   clock: ["restarts", "damagesNoticed", "unsyncedBatchesLost", "snapshotsInstalled", "truncations"],
 };
 
+/** States that only a few profiles must reach. */
+const PROFILES_OF_STATE: Readonly<Partial<Record<State, readonly Profile[]>>> = {
+  membersChanged: ["members", "raft"],
+  // One in 15 seeds of `members` reaches it, which is too few for a small batch.
+  configurationsDropped: [],
+  clustersRecovered: ["raft"],
+};
+
 /**
  * States that a cluster of one or two nodes need not reach. Its quorum needs all nodes, so none can miss committed
  * entries or do without its disk.
@@ -88,7 +96,7 @@ export class BatchReport {
     this.#excused = [
       ...(guided ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
-      ...(profile === "members" || profile === "raft" ? [] : ["membersChanged" as const]),
+      ...STATES.filter((state) => PROFILES_OF_STATE[state]?.includes(profile) === false),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),
     ];
   }

@@ -18,6 +18,8 @@ import type { ClientOperation } from "../engine/trace.ts";
 export interface Application<Operation extends ClientOperation = ClientOperation> {
   /** Creates the state machine for one incarnation of a node. With a store, it can keep its state there. */
   member(place: MemberPlace): ApplicationMember;
+  /** Whether the clients and the checks can go on in a cluster that is recovered or restored from this one. Default false. */
+  readonly isRecoverable?: boolean;
   /** Creates the clients of a run. */
   workload(world: WorkloadWorld<Operation>): Workload<Operation>;
   /** Creates the checks of the state machines and of the clients' results. */

@@ -1,5 +1,7 @@
 /** The parts of a simulation that faults act on, and the effect of a fault. */
 
+import type { Entry, LogIndex } from "../../src/core/types.ts";
+import type { Ghost, NodeView } from "../safety/ghost.ts";
 import type { Damage } from "../engine/trace.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
 import type { SimDisk } from "../disk/disk.ts";
@@ -31,6 +33,14 @@ export interface FaultWorld {
   readonly newDisk: (slot: number) => SimDisk;
   /** Called when all nodes have the empty disks of a new cluster. */
   readonly onNewCluster: () => void;
+  /** Returns the memory of the checks of the current cluster. */
+  readonly ghost: () => Ghost;
+  /** See `Application.isRecoverable`. */
+  readonly isRecoverable: boolean;
+  /** Called with the bytes of a backup that a member has made at a log index. */
+  readonly onBackup: (view: NodeView, index: LogIndex, chunks: readonly Uint8Array[]) => void;
+  /** Called after `onNewCluster` if the disk of its first member has the state after these entries. */
+  readonly onRecovered: (founder: NodeView, entries: readonly Entry[]) => void;
   /** Sets how long a node stays down if it stops itself. */
   readonly expectStop: (slot: number, downMs: number) => void;
   /** The node that leads the highest term, if any. */

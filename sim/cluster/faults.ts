@@ -15,6 +15,7 @@ import {
   swizzle,
 } from "./network-faults.ts";
 import type { SimProcess } from "./process.ts";
+import { recover, restore } from "./recovery.ts";
 import { applyReplacement, move, replaceCluster } from "./replacements.ts";
 import { Rng } from "../util/random.ts";
 import type { Fault } from "../schedule/schedule.ts";
@@ -27,12 +28,13 @@ export function applyAction(
   subject: number | undefined,
 ): Effect | undefined {
   const resolve = (target: Target): number | undefined => resolveTarget(world, target, subject);
+  const rng = new Rng(world.seed, `fault ${id}`);
   if ("target" in action) {
     const slot = resolve(action.target);
     const process = slot === undefined ? undefined : world.processes[slot];
     if (process === undefined) return undefined;
-    if (isDiskAction(action))
-      return applyToDisk(world, action, process, new Rng(world.seed, `fault ${id}`));
+    if (isDiskAction(action)) return applyToDisk(world, action, process, rng);
+    if (action.type === "restore") return restore(world, action, process, rng);
     return applyToNode(world, action, process);
   }
   switch (action.type) {
@@ -50,8 +52,10 @@ export function applyAction(
       return move(world, action, all(world));
     case "new-cluster":
       return replaceCluster(world, action);
+    case "recover":
+      return recover(world, action, rng);
     case "swizzle":
-      return swizzle(world, action, new Rng(world.seed, `fault ${id}`));
+      return swizzle(world, action, rng);
     case "quality":
       return spoil(world, action);
     case "filter": {
@@ -106,7 +110,7 @@ function nodesIn(world: FaultWorld, set: number): readonly number[] {
 
 function applyToNode(
   world: FaultWorld,
-  action: Exclude<Extract<Action, { readonly target: Target }>, DiskAction>,
+  action: Exclude<Extract<Action, { readonly target: Target }>, DiskAction | { type: "restore" }>,
   process: SimProcess,
 ): Effect | undefined {
   const { scheduler, processes } = world;
@@ -157,7 +161,7 @@ function applyToNode(
       return { nodes, end: () => links.forEach((link) => link.unecho(action.afterMs)) };
     }
     case "propose":
-      world.burst(slot, action.count);
+      for (let n = action.senders ?? 1; n > 0; n -= 1) world.burst(slot, action.count);
       return { nodes };
     default:
       return applyReplacement(world, action, process);

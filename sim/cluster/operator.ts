@@ -10,12 +10,13 @@ import { has, isElectable, lastConfiguration, membersOf } from "../../src/core/m
 import type { Configuration, Member, NodeId } from "../../src/core/types.ts";
 import { isRaftError, messageOf } from "../../src/errors.ts";
 import { idOf as memberId } from "../../src/node/members.ts";
-import type { MemberChange } from "../../src/interfaces/members.ts";
+import type { MemberChange, MembersChanged } from "../../src/interfaces/members.ts";
 import type { RaftNode } from "../../src/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import { codeOf } from "../engine/recorder.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { isQuorum } from "../safety/ghost.ts";
+import { checkMembersAnswered } from "../safety/members.ts";
 import type { SimProcess } from "./process.ts";
 import type { Rng } from "../util/random.ts";
 
@@ -41,6 +42,8 @@ interface OperatorWorld {
   readonly rng: Rng;
   readonly later: (delayUs: number, run: () => void) => void;
   readonly onAnswer: (slot: number, text: string, isDone: boolean) => void;
+  /** Lets the checks see what the nodes have committed in the current step. */
+  readonly look: () => void;
   readonly onDestroyed: (id: NodeId) => void;
 }
 
@@ -158,7 +161,10 @@ export class Operator {
     const slot = this.#world.leader();
     const node = this.#nodeAt(slot);
     if (slot === undefined || node === undefined) return false;
-    this.#call(slot, "cancelMemberChange", () => node.cancelMemberChange()).catch(() => undefined);
+    this.#call(slot, "cancelMemberChange", () => node.cancelMemberChange()).then(
+      (answer) => this.#check(slot, undefined, answer),
+      () => undefined,
+    );
     return true;
   }
 
@@ -199,17 +205,27 @@ export class Operator {
         this.#world.later(RETRY_US, () => this.#request(change, removed, attempts - 1));
     };
     if (slot === undefined || node === undefined) return again();
+    const { requests } = this.#world.ghost();
+    const request = { ...change };
+    requests.add(request);
     this.#call(slot, "changeMembers", () => node.changeMembers(change)).then(
-      ({ members }) => {
-        const left = members.map(({ id, storeId }) => memberId(id, storeId));
+      (answer) => {
+        this.#check(slot, change, answer);
+        const left = answer.members.map(({ id, storeId }) => memberId(id, storeId));
         for (const id of removed) if (!left.includes(id)) this.#destroy(id);
       },
       (error: unknown) => {
-        const isOver =
-          isRaftError(error) && error.outcome === "rejected" && !REPEATED.includes(error.code);
-        if (!isOver) again();
+        if (!isRaftError(error) || error.outcome !== "rejected") return again();
+        // A change that was cancelled is in the log.
+        if (error.code !== "RAFT_REPLACED") requests.delete(request);
+        if (REPEATED.includes(error.code)) again();
       },
     );
+  }
+
+  #check(slot: number, request: MemberChange | undefined, answer: MembersChanged): void {
+    this.#world.look();
+    checkMembersAnswered(this.#world.ghost(), slot, request, answer);
   }
 
   /** Makes a call on a node. Rejects if the node crashes. */

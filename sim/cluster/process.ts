@@ -74,6 +74,11 @@ export interface ProcessParts {
   readonly hasOneVoter: () => boolean;
 }
 
+/** The data of a node that is down, for a program of the operator. */
+export interface OfflineData extends Pick<ApplicationMember, "stateMachine"> {
+  readonly storage: Storage;
+}
+
 type Place = Pick<SimProcess, "slot" | "name" | "address">;
 
 export class SimProcess {
@@ -193,6 +198,25 @@ export class SimProcess {
     this.#diskAside = undefined;
     this.isLost = false;
     if (this.#parts.schedule.founders !== undefined && isFounded) this.#joins = true;
+  }
+
+  /** Returns the log and the state machine of this node, which must be down. Neither is opened yet. */
+  offlineData(actor: Actor): OfflineData {
+    const { application, schedule, scheduler, slot } = this.#parts;
+    const clock = new SimClock(
+      scheduler,
+      this.oscillator,
+      actor,
+      new Rng(schedule.seed, "offline"),
+    );
+    // The program must end within one step.
+    clock.defer = (callback) => clock.soon(callback);
+    const store = this.#state?.openFor(actor);
+    const { segmentBytes } = schedule.disk;
+    return {
+      storage: new LogStorage(this.disk.openFor(actor), { segmentBytes }),
+      stateMachine: application.member({ slot, clock, store }).stateMachine,
+    };
   }
 
   get #state(): StateDisk | undefined {

@@ -7,7 +7,7 @@ import type { Action, MemberActionType, ReplacementType, Target } from "../sched
 
 type Replacement = Extract<
   Action,
-  { type: MemberActionType | ReplacementType; readonly target: Target }
+  { type: MemberActionType | Exclude<ReplacementType, "restore">; readonly target: Target }
 >;
 
 /** Applies a fault that concerns one node. */

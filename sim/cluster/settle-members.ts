@@ -65,8 +65,10 @@ export async function settleMembers(
       operator.isUsable(slot) &&
       (former.includes(slot) || processes[slot]?.disk.durable.clusters.size === 0),
   );
-  const voters = rng.shuffled(usable).slice(0, rng.between(1, 5));
-  if (operator.change(voters, [], 1)) await checkChangeEnds(simulation, voters);
+  const order = rng.shuffled(usable);
+  const voters = order.slice(0, rng.between(1, 5));
+  const learners = order.slice(voters.length, voters.length + rng.below(2));
+  if (operator.change(voters, learners, 1)) await checkChangeEnds(simulation, { voters, learners });
   if (safety.violation !== undefined) return [];
 
   const configuration = inForce(simulation);
@@ -93,6 +95,11 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
   const { scheduler, safety, workload, network } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
   if (core.length < 2) return;
+  // A member looks for the others that its log names, and a change does not wait for learners.
+  const { lastIndex } = safety.ghost.golden;
+  await scheduler.run(scheduler.nowUs + withinUs, () =>
+    core.every((slot) => (simulation.processes[slot]?.disk.durable.lastIndex ?? 0) >= lastIndex),
+  );
   let left = core;
   while (left.length > 0) {
     const slot = left.find((each) => each !== simulation.leader()) ?? Number(left[0]);
@@ -139,8 +146,11 @@ async function checkAnswers(simulation: Simulation, down: readonly number[]): Pr
   safety.report("S30", text, undefined);
 }
 
-/** L10 and L11. `voters`: the nodes that must be the voters then. */
-async function checkChangeEnds(simulation: Simulation, voters?: readonly number[]): Promise<void> {
+/** L10 and L11. `wanted`: the nodes that must be the voters and the learners then. */
+async function checkChangeEnds(
+  simulation: Simulation,
+  wanted?: Readonly<Record<"voters" | "learners", readonly number[]>>,
+): Promise<void> {
   const { scheduler, safety, operator } = simulation;
   const isOver = (): boolean => isAtRest(simulation) && operator.openCalls.length === 0;
   for (let turn = 0; turn < CHANGE_WITHIN; turn += 1) {
@@ -151,10 +161,13 @@ async function checkChangeEnds(simulation: Simulation, voters?: readonly number[
     if (change?.state === "pending" && isLost) operator.cancel();
   }
   const configuration = inForce(simulation);
-  const slots = configuration?.voters.map(({ id }) => slotOf(simulation, id));
-  const isWanted =
-    voters === undefined ||
-    (slots?.length === voters.length && voters.every((slot) => slots.includes(slot)));
+  const isWanted = (["voters", "learners"] as const).every((role) => {
+    if (wanted === undefined) return true;
+    const slots = configuration?.[role].map(({ id }) => slotOf(simulation, id));
+    return (
+      slots?.length === wanted[role].length && wanted[role].every((slot) => slots.includes(slot))
+    );
+  });
   if (isAtRest(simulation) && isWanted) {
     if (operator.openCalls.length === 0) return;
     const text = `these calls have not ended: ${operator.openCalls.join(", ")}`;

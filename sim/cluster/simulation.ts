@@ -100,7 +100,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
       onReturn: (operation) => this.safety.onReturn(operation),
     });
     this.operator = this.#makeOperator();
-    this.nemesis = this.#makeNemesis();
+    this.nemesis = this.#makeNemesis(application);
   }
 
   /** Runs the safety phase, the liveness phase if there is one, and the final checks. */
@@ -234,15 +234,12 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
         if (isDone) this.recorder.count("membersChanged");
         this.recorder.emit({ type: "operator", node, text });
       },
-      onDestroyed: (id) => {
-        // A node may have committed the removal in this step.
-        for (const process of this.processes) this.#look(process);
-        this.safety.onDestroyed(id);
-      },
+      look: () => this.processes.forEach((process) => this.#look(process)),
+      onDestroyed: (id) => this.safety.onDestroyed(id),
     });
   }
 
-  #makeNemesis(): Nemesis {
+  #makeNemesis({ isRecoverable = false }: Application): Nemesis {
     return new Nemesis(
       this.schedule,
       {
@@ -257,6 +254,13 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
         crashOnIo: (slot, left, downMs) => this.#crashOnIo.plan(slot, left, downMs),
         newDisk: (slot) => this.#makeDisk(slot, `disk ${slot} from ${this.scheduler.nowUs}`),
         onNewCluster: () => this.safety.onNewCluster(this.workload.history),
+        ghost: () => this.safety.ghost,
+        isRecoverable,
+        onBackup: (view, index, chunks) => this.safety.onSnapshot(view, "taken", index, chunks),
+        onRecovered: (founder, entries) => {
+          this.recorder.count("clustersRecovered");
+          this.safety.ghost.inherit(founder, entries);
+        },
         mayDamage: (slot, damages, isBudgeted) => this.#mayDamage(slot, damages, isBudgeted),
         isFounded: () => this.safety.ghost.isFounded,
         canSpare: (slot) => this.#canSpare(slot, []),

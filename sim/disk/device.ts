@@ -124,6 +124,7 @@ export class Device {
 
   /** Calls `look` when the read completes, and resolves to its result. */
   read<Value>(actor: Actor, look: () => Value): Promise<Value> {
+    if (actor.isInstant === true) return Promise.resolve().then(look);
     return this.#later(actor, this.#readUs(), (resolve, reject) => {
       if (this.#failsToRead) {
         this.#failsToRead = false;
@@ -144,6 +145,7 @@ export class Device {
     end: (failure: DiskFailure | undefined) => void,
   ): Promise<void> {
     if (!actor.isAlive) return new Promise(() => undefined);
+    if (actor.isInstant === true) return Promise.resolve().then(() => end(undefined));
     const planned = kind.sync ? this.#nextFailure(kind) : undefined;
     const delayUs = kind.sync ? this.#syncUs() : this.#readUs();
     const heals = this.#heals;

@@ -31,6 +31,9 @@ export const STATES = [
   "segmentsMade",
   "segmentsGivenUp",
   "membersChanged",
+  /** A member has installed a snapshot while it had a newer configuration. */
+  "configurationsDropped",
+  "clustersRecovered",
 ] as const;
 export type State = (typeof STATES)[number];
 
@@ -76,6 +79,8 @@ export class Recorder {
       segmentsMade: 0,
       segmentsGivenUp: 0,
       membersChanged: 0,
+      configurationsDropped: 0,
+      clustersRecovered: 0,
     };
   }
 

@@ -18,6 +18,8 @@ export interface Actor {
   isAlive: boolean;
   /** The process runs nothing before this time, in microseconds. */
   gateUs: number;
+  /** Whether its disk operations take no time and never fail. */
+  readonly isInstant?: boolean;
 }
 
 export interface SimEvent {

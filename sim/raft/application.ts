@@ -14,6 +14,7 @@ export const raftApplication: Application<DirectCall> = {
       store === undefined ? memoryTables() : durableTables(store, clock),
     ),
   }),
+  isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
   checks: (ghost) => new ChecksumChecks(ghost),
 };

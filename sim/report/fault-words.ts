@@ -64,9 +64,11 @@ export function faultText(action: Action, nodes: readonly number[]): string {
     case "move":
     case "move-all":
     case "new-cluster":
+    case "recover":
+    case "restore":
       return replacementText(action, first);
     case "propose":
-      return `${action.count === 1 ? "a write is" : `${action.count} writes are`} sent to ${first}`;
+      return `${action.count === 1 ? "a write is" : `${action.count} writes are`} sent to ${first}${action.senders === undefined ? "" : ` by each of ${action.senders} clients`}`;
     default:
       return diskText(action, first);
   }
@@ -132,6 +134,10 @@ function replacementText(action: Extract<Action, { type: ReplacementType }>, nod
       return "all nodes stop, and start at new addresses";
     case "new-cluster":
       return "a new, empty cluster takes over all addresses";
+    case "recover":
+      return "all nodes stop, and an operator tries to recover the cluster from some of the disks";
+    case "restore":
+      return `an operator takes a backup from ${node}, to restore it ${action.afterMs} ms later`;
   }
 }
 

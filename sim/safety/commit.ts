@@ -9,6 +9,7 @@ import type { Configuration, LogIndex } from "../../src/core/types.ts";
 import { configurationIn, countsFor, idText, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";
+import { checkMembersCommitted } from "./members.ts";
 
 /**
  * Checks the entries that a node has newly committed. `before` is its previous commit index, and `former` the configuration that
@@ -76,6 +77,7 @@ function commitFirst(
     );
     return false;
   }
+  if (entry.kind === "configuration") checkMembersCommitted(ghost, view, entry);
   ghost.golden.push({ entry, commitTerm: state.currentTerm, timeUs: ghost.nowUs });
   return true;
 }

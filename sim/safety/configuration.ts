@@ -16,6 +16,7 @@ import type {
   EntryId,
   LogIndex,
   LoggedConfiguration,
+  SnapshotMeta,
 } from "../../src/core/types.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { countsFor, idText, isQuorum } from "./ghost.ts";
@@ -35,9 +36,22 @@ export function checkConfigurationInForce(
   const found = state.configurations.at(-1);
   if (found === undefined || !isSame(found, expected)) {
     const text = `${view.id} uses the configuration of entry ${found?.index ?? "none"}, but the latest in its log is at ${expected.index}`;
-    ghost.report("S15", text, view.slot);
+    return ghost.report("S15", text, view.slot);
   }
   const { lastIncluded, configuration } = state.snapshot;
+  // An earlier configuration is in force again after a truncation, and decides who may be elected.
+  const logged = ghost.configurations.filter(
+    ({ index, term }) => index > lastIncluded.index && terms.termAt(index) === term,
+  );
+  const known = state.configurations.filter(({ index }) => index > configuration.index);
+  if (
+    known.length !== logged.length ||
+    known.some(({ index }, at) => index !== logged[at]?.index)
+  ) {
+    const [is, should] = [known, logged].map((list) => list.map(({ index }) => index).join(", "));
+    const text = `${view.id} knows configurations at [${is}] after its snapshot, but its log has them at [${should}]`;
+    return ghost.report("S15", text, view.slot);
+  }
   const missing = ghost.configurations.find(
     ({ index, term }) =>
       index > configuration.index &&
@@ -48,6 +62,19 @@ export function checkConfigurationInForce(
     const text = `the snapshot of ${view.id} at ${lastIncluded.index} lacks the configuration of entry ${missing.index}`;
     ghost.report("S15", text, view.slot);
   }
+}
+
+/** Checks that a snapshot has the committed configuration, with all voters and learners and with the change in progress. */
+export function checkSnapshotConfiguration(
+  ghost: Ghost,
+  view: NodeView,
+  { lastIncluded, configuration: logged }: SnapshotMeta,
+): void {
+  const entry = ghost.golden.at(logged.index)?.entry;
+  const isCommitted = entry?.kind === "configuration" && isSame(entry, logged);
+  if (isCommitted && logged.index <= lastIncluded.index) return;
+  const text = `the snapshot of ${view.id} at ${lastIncluded.index} has a configuration that was not committed at ${logged.index}: ${JSON.stringify(logged.configuration)}`;
+  ghost.report("S15", text, view.slot);
 }
 
 /** Checks a new configuration entry when it is first appended to a log. */

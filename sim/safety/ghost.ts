@@ -14,6 +14,7 @@ import type {
   Term,
 } from "../../src/core/types.ts";
 import type { RaftState } from "../../src/core/state.ts";
+import type { MemberChange } from "../../src/interfaces/members.ts";
 import type { DurableState } from "../disk/durable-state.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 
@@ -65,6 +66,8 @@ export class Ghost {
   readonly leaders: Map<Term, NodeId> = new Map();
   /** All configuration entries that were ever in a log. */
   readonly configurations: ConfigurationEntry[] = [];
+  /** The requests of the operator that may change the members, because they were not rejected. */
+  readonly requests: Set<MemberChange> = new Set();
   readonly report: Report;
   /** Whether nodes have such small inboxes that they drop some messages unread. */
   isCrowded = false;
@@ -99,6 +102,33 @@ export class Ghost {
       ...(configuration === undefined ? [] : [configuration]),
       ...later.map((entry) => entry.configuration),
     ];
+  }
+
+  /**
+   * Begins a cluster that was recovered or restored: the snapshot of its first member has the state after these entries of the old one.
+   * No-op entries fill the gap up to the index of the snapshot.
+   */
+  inherit(founder: NodeView, entries: readonly Entry[]): void {
+    const meta = founder.durable.snapshot?.meta;
+    if (meta === undefined) throw new RangeError(`${founder.id} has no snapshot`);
+    const { lastIncluded, time, configuration: logged } = meta;
+    if (lastIncluded.term >= MAX_TERM)
+      throw new RangeError(`the term ${lastIncluded.term} is too high for the checks`);
+    const commit = (entry: Entry): void =>
+      this.golden.push({ entry, commitTerm: entry.term, timeUs: this.nowUs });
+    const common = { ...lastIncluded, time, encoded: undefined };
+    for (const entry of entries) commit(entry);
+    for (let index = entries.length + 1; index < lastIncluded.index; index += 1)
+      commit({ kind: "no-op", ...common, index });
+    const first = {
+      kind: "configuration",
+      ...common,
+      configuration: logged.configuration,
+    } as const;
+    this.isFounded = true;
+    this.seen(first, lastIncluded.term);
+    commit(first);
+    this.add(founder);
   }
 
   /** Adds a member whose process has opened its disk. Does nothing if it is known. S29: an id belongs to a single disk. */
@@ -152,9 +182,11 @@ export class Ghost {
   }
 }
 
-/** Terms stay below 2^20 in all runs. */
+/** Terms stay below this in all runs. */
+const MAX_TERM = 2 ** 20;
+
 function keyOf({ term, index }: EntryId): number {
-  return index * 2 ** 20 + term;
+  return index * MAX_TERM + term;
 }
 
 /** The configuration that a node uses: the latest in its log. */

@@ -11,7 +11,7 @@ import type { PeerMessage } from "../../src/interfaces/transport.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { AuthorityChecks } from "./authority.ts";
 import { checkCommit } from "./commit.ts";
-import { checkConfigurationInForce } from "./configuration.ts";
+import { checkConfigurationInForce, checkSnapshotConfiguration } from "./configuration.ts";
 import { checkCandidate, checkElection, checkVotesSoFar } from "./election.ts";
 import { configurationIn, countsFor } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
@@ -26,6 +26,8 @@ export interface ObserverEvents {
   readonly onTruncate: (slot: number, from: LogIndex) => void;
   readonly onCommit: (slot: number, state: Readonly<RaftState>, before: LogIndex) => void;
   readonly onApply: (slot: number, index: LogIndex) => void;
+  /** The node has installed a snapshot while its log had a configuration after the end of the snapshot. */
+  readonly onConfigurationDropped: () => void;
 }
 
 /**
@@ -45,6 +47,7 @@ export class NodeObserver {
   readonly #jointStep: JointStepChecks;
   /** The configuration in force after the last turn. */
   #configuration: Configuration;
+  #configurationIndex: LogIndex = 0;
   readonly #match = new Map<NodeId, LogIndex>();
   #failedReads: { readonly from: LogIndex; readonly times: number } = { from: 0, times: 0 };
   #applied: AppliedBatch[] = [];
@@ -137,6 +140,7 @@ export class NodeObserver {
     if (state.lastApplied !== this.#lastApplied) this.#onLastApplied(state);
     if (state.leadership !== undefined) this.#checkMatch(state);
     this.#configuration = configurationIn(state);
+    this.#configurationIndex = state.configurations.at(-1)?.index ?? 0;
     this.#authority.look(state);
     this.#jointStep.look(state);
   }
@@ -195,6 +199,9 @@ export class NodeObserver {
           `compacted its log up to ${compacted.index}, but its snapshot ends at ${snapshot}`,
         );
       checkConfigurationInForce(this.#ghost, this.#view, state, this.#mirror);
+      checkSnapshotConfiguration(this.#ghost, this.#view, state.snapshot);
+      const isInstalled = snapshot > state.lastApplied;
+      if (isInstalled && this.#configurationIndex > snapshot) this.#events.onConfigurationDropped();
     }
     if (commitIndex > before) this.#events.onCommit(this.#view.slot, state, before);
   }

@@ -161,6 +161,7 @@ export class Safety {
         for (const event of eventsOfCommit(configurations, before, index))
           this.#hooks.onTrigger(event, node);
       },
+      onConfigurationDropped: () => recorder.count("configurationsDropped"),
       onApply: (node, index) => recorder.emit({ type: "apply", node, index }),
     });
   }

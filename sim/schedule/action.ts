@@ -207,6 +207,15 @@ export type Action =
   | { readonly type: "move-all"; readonly downMs: number }
   /** Replaces the cluster by a new, empty one at the same addresses. The clients continue with their sessions. */
   | { readonly type: "new-cluster"; readonly downMs: number }
+  /** Stops all nodes, and recovers a new cluster from some of their disks. The other disks are lost. */
+  | { readonly type: "recover"; readonly downMs: number }
+  /** Takes a backup from the target. `afterMs` later all disks are lost, and a new cluster is restored from the backup. */
+  | {
+      readonly type: "restore";
+      readonly target: Target;
+      readonly afterMs: number;
+      readonly downMs: number;
+    }
   /** Holds back all frames between the target and its clients until the fault ends, then delivers them. */
   | { readonly type: "clog-clients"; readonly target: Target; readonly forMs: number }
   /** Pauses a client. When it continues, its deadlines may have passed. */
@@ -229,8 +238,13 @@ export type Action =
   /** Replaces a member by its own new disk on another node. The old process keeps running. */
   | { readonly type: "rebuild-member"; readonly target: Target; readonly by: number }
   | { readonly type: "cancel-change" }
-  /** A client that is connected to the target sends `count` writes at once. */
-  | { readonly type: "propose"; readonly target: Target; readonly count: number };
+  /** A client that is connected to the target sends `count` writes at once. With `senders`, this many clients do. */
+  | {
+      readonly type: "propose";
+      readonly target: Target;
+      readonly count: number;
+      readonly senders?: number;
+    };
 
 /** Kinds of damage: a wrong bit, a part that is missing, or two parts that have changed places. */
 export const DAMAGE_KINDS = ["rot", "gone", "exchanged"] as const;
@@ -246,7 +260,14 @@ export type ActionType = Action["type"];
 
 /** Faults that replace a disk, a member or the cluster, or disturb its founding. */
 export type ReplacementType =
-  "replace-disk" | "foreign-member" | "short-list" | "move" | "move-all" | "new-cluster";
+  | "replace-disk"
+  | "foreign-member"
+  | "short-list"
+  | "move"
+  | "move-all"
+  | "new-cluster"
+  | "recover"
+  | "restore";
 /** Requests of an operator who changes the members. */
 export type MemberActionType =
   "change-members" | "remove-member" | "replace-member" | "rebuild-member" | "cancel-change";

@@ -5,7 +5,7 @@
 
 import type { FaultContext } from "./patterns.ts";
 import { drawLonePattern } from "./lone-patterns.ts";
-import { drawMemberChanges } from "./generate-members.ts";
+import { drawMemberChanges, withStaleConfiguration } from "./generate-members.ts";
 import { drawReplacements } from "./generate-replacements.ts";
 import { LONGER_THAN_TIMEOUTS, PATTERNS } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
@@ -96,11 +96,12 @@ export function drawFaults(
 ): readonly Fault[] {
   if (context.profile === "members") {
     const others = rngOf("mixture").chance(700_000) ? drawMixture(rngOf, context) : [];
-    return numbered([
+    const drafts = [
       ...others,
       ...drawMemberChanges(rngOf, context),
       ...drawReplacements(rngOf, context),
-    ]);
+    ];
+    return numbered(withStaleConfiguration(rngOf("stale configurations"), context, drafts));
   }
   const alone = drawLonePattern(rngOf, context);
   if (alone !== undefined) return numbered(alone);

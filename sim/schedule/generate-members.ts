@@ -13,12 +13,16 @@ type Draft = Omit<Fault, "id">;
 /** Maximum delay between a step of a change and the fault that waits for it. */
 const WITHIN_MS = 5;
 
+/** With rarer snapshots, a pattern would need too many commands to cause one. */
+const MAX_ENTRIES_PER_SNAPSHOT = 80;
+
 export function drawMemberChanges(
   rngOf: (concern: string) => Rng,
   context: FaultContext,
 ): readonly Draft[] {
   return [
     ...drawRequests(rngOf("member changes"), context),
+    ...drawRecoveries(rngOf("recoveries"), context),
     ...drawTriggered(rngOf("faults of member changes"), context),
     ...drawLateStarts(rngOf("late starts"), context),
     ...drawMoves(rngOf("moves"), context),
@@ -101,6 +105,77 @@ function drawTriggered(rng: Rng, { durationMs, raft }: FaultContext): readonly D
       { type: "transfer", to: target },
       { type: "cancel-change" },
     ]);
+    return { when, action };
+  });
+}
+
+/**
+ * A leader is cut off, alone or with a follower, and appends commands and then a configuration. The others elect a leader and compact
+ * their logs, so they replace this configuration by a snapshot. With enough commands, the snapshot ends before the configuration.
+ * Some seeds begin with this pattern. It replaces the other faults until it ends, because they would disturb it.
+ */
+export function withStaleConfiguration(
+  rng: Rng,
+  { nodes, raft, snapshot }: FaultContext,
+  drafts: readonly Draft[],
+): readonly Draft[] {
+  const { everyEntries = Infinity, keepEntries = 0 } = snapshot;
+  if (nodes < 3 || everyEntries > MAX_ENTRIES_PER_SNAPSHOT || rng.chance(600_000)) return drafts;
+  const timeoutMs = raft.electionTimeoutMs ?? 500;
+  const voters = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot)).slice(0, 5);
+  const [leader = 0] = voters;
+  const side = setOf(voters.slice(0, voters.length === 5 ? rng.between(1, 2) : 1));
+  const [last = 0, ...others] = rng.shuffled(voters);
+  const request: Action = {
+    type: "change-members",
+    voters: setOf(others),
+    learners: rng.pick([0, setOf([last])]),
+    times: 1,
+  };
+  const count = everyEntries + keepEntries + 1;
+  const cutMs = 5 * timeoutMs;
+  const at = (delayMs: number, action: Action): Draft => ({
+    when: { type: "at", atMs: cutMs + delayMs },
+    action,
+  });
+  const endMs = cutMs + 8 * timeoutMs;
+  const later = drafts.flatMap(({ when, action }): readonly Draft[] => {
+    if (when.type === "at") return when.atMs < endMs ? [] : [{ when, action }];
+    return [{ when: { ...when, fromMs: Math.max(when.fromMs, endMs) }, action }];
+  });
+  const restart: Action = { type: "crash", target: leader, downMs: 10 };
+  return [
+    at(-2 * timeoutMs, { type: "change-members", voters: setOf(voters), learners: 0, times: 1 }),
+    at(-timeoutMs, { type: "transfer", to: leader }),
+    at(0, { type: "partition", side, clients: false, forMs: 6 * timeoutMs }),
+    // A client of the store sends nothing but the request for its session until that is committed.
+    at(1, {
+      type: "propose",
+      target: leader,
+      count: 1,
+      senders: rng.pick([1, count + 60, count + 120, count + 120]),
+    }),
+    at(50, request),
+    ...(rng.chance(300_000) ? [at(3 * timeoutMs, restart)] : []),
+    at(5 * timeoutMs, { type: "propose", target: "leader", count }),
+    at(7 * timeoutMs, { type: "propose", target: "leader", count: 1 }),
+    ...later,
+  ];
+}
+
+/** Recovers or restores the cluster, mostly at a step of a change. */
+function drawRecoveries(rng: Rng, { nodes, durationMs }: FaultContext): readonly Draft[] {
+  return Array.from({ length: rng.pick([0, 0, 1, 3]) }, () => {
+    const fromMs = rng.below(durationMs);
+    const event = rng.pick([...MEMBER_EVENTS, "appends-joint", "appends-final"] as const);
+    const delayMs = rng.between(0, 2 * WITHIN_MS);
+    const when: When = rng.chance(250_000)
+      ? { type: "at", atMs: fromMs }
+      : { type: "on", event, fromMs, untilMs: durationMs, times: 1, delayMs };
+    const downMs = rng.pick([1, 100]);
+    const action: Action = rng.chance(700_000)
+      ? { type: "recover", downMs }
+      : { type: "restore", target: rng.below(nodes), afterMs: rng.pick([0, 1000]), downMs };
     return { when, action };
   });
 }

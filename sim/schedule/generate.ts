@@ -89,7 +89,16 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     state.stateOnDisk === undefined &&
     operations.some(({ bytes = 0 }) => 3 * bytes > MAX_CHUNK_BYTES);
   const clocks = withSlowApply(rng("applying"), profile, drawClocks(rng("clocks"), nodes, profile));
-  const faults = drawFaults(rng, { profile, nodes, founders, durationMs, raft, hasLongSnapshots });
+  const snapshot = drawSnapshot(rng("snapshot"), profile, isTiny);
+  const faults = drawFaults(rng, {
+    profile,
+    nodes,
+    founders,
+    durationMs,
+    raft,
+    snapshot,
+    hasLongSnapshots,
+  });
   return {
     seed,
     profile,
@@ -98,7 +107,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     durationMs,
     liveness: true,
     raft,
-    snapshot: drawSnapshot(rng("snapshot"), profile, isTiny),
+    snapshot,
     ...(isTiny ? { inbox: drawInbox(rng("inbox")) } : {}),
     network: drawNetwork(rng("network"), profile),
     disk: drawDisk(rng("disk"), profile),

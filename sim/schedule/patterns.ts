@@ -1,7 +1,7 @@
 /** Patterns: groups of faults that belong together. Most are known from the literature. */
 
 import type { Rng } from "../util/random.ts";
-import type { Fault, FaultProfile, RaftSettings, When } from "./schedule.ts";
+import type { Fault, FaultProfile, RaftSettings, Schedule, When } from "./schedule.ts";
 import type { Action, Target } from "./action.ts";
 
 export interface FaultContext {
@@ -11,6 +11,7 @@ export interface FaultContext {
   readonly founders: number;
   readonly durationMs: number;
   readonly raft: RaftSettings;
+  readonly snapshot: Schedule["snapshot"];
   /** Whether clients write values that are so large that members take snapshots with several chunks. */
   readonly hasLongSnapshots: boolean;
 }

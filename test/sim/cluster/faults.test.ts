@@ -85,6 +85,8 @@ const ACTIONS: { readonly [Type in ActionType]: Extract<Action, { type: Type }> 
   move: { type: "move", target: "leader", downMs: 100 },
   "move-all": { type: "move-all", downMs: 100 },
   "new-cluster": { type: "new-cluster", downMs: 100 },
+  recover: { type: "recover", downMs: 100 },
+  restore: { type: "restore", target: 1, afterMs: 100, downMs: 100 },
   "change-members": { type: "change-members", voters: 0b0111, learners: 0b1000, times: 2 },
   "remove-member": { type: "remove-member", target: "leader" },
   "replace-member": { type: "replace-member", target: 0, by: 0 },

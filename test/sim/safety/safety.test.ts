@@ -206,6 +206,7 @@ const silent: ConstructorParameters<typeof NodeObserver>[4] = {
   onTruncate: () => undefined,
   onCommit: () => undefined,
   onApply: () => undefined,
+  onConfigurationDropped: () => undefined,
 };
 
 function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
@@ -709,7 +710,8 @@ describe("checks of the state of a node", () => {
     state.commitIndex = 1;
     state.log = { ...state.log, compacted: { term: 1, index: 2 }, lastIndex: 2, tailFirst: 3 };
     observer.look(state);
-    expect(properties()).toEqual(["S24", "S6"]);
+    // S15, because the snapshot has no configuration.
+    expect(properties()).toEqual(["S24", "S6", "S15"]);
   });
 });
 
