@@ -10,6 +10,7 @@ import { JobChecks } from "./job-checks.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
+import { ProgramChecks } from "./program-checks.ts";
 
 export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #ghost: Ghost;
@@ -17,6 +18,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #clients: ClientChecks;
   readonly #leases: LeaseChecks;
   readonly #jobs: JobChecks;
+  readonly #programs: ProgramChecks;
   readonly #hasSimilarClocks: boolean;
 
   /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. */
@@ -26,6 +28,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#clients = new ClientChecks(ghost, this.#machines);
     this.#leases = new LeaseChecks(ghost);
     this.#jobs = new JobChecks(ghost, this.#machines);
+    this.#programs = new ProgramChecks(ghost, this.#machines, hasSimilarClocks);
     this.#hasSimilarClocks = hasSimilarClocks;
   }
 
@@ -53,9 +56,8 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   onReturn(operation: KvOperation): void {
     this.#clients.onReturn(operation);
     this.#leases.onReturn(operation);
-    if (!this.#hasSimilarClocks) return;
-    this.#leases.checkHolder(operation, this.#machines.model.store);
-    this.#jobs.checkClaim(operation);
+    this.#programs.onReturn(operation);
+    if (this.#hasSimilarClocks) this.#jobs.checkClaim(operation);
   }
 
   /** Checks that the whole history is linearizable, and that nothing has outlived its lease, and that all jobs have ended. */

@@ -1,10 +1,8 @@
 /** Connects clients of the store, each in a simulated process of its own. */
 
-import type { Calls } from "../../src/client/calls.ts";
 import type { ClientOptions } from "../../src/client/options.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
 import { KvClient } from "../../src/kv/client.ts";
-import { storeCalls } from "../../src/kv/name.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { Actor } from "../engine/scheduler.ts";
@@ -12,6 +10,7 @@ import { SimClientLink } from "../network/client-link.ts";
 import { addressOf } from "../schedule/schedule.ts";
 import type { ClientPlan } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
+import { AwkwardCalls } from "./awkward-calls.ts";
 import { handlesOf, LEASE_TTL_MS } from "./process.ts";
 import type { Handles } from "./process.ts";
 
@@ -21,10 +20,10 @@ export interface ClientProcess extends Handles {
   readonly clock: Clock;
   readonly kv: KvClient;
   /** For random commands, most of which a `KvClient` only sends as a part of other calls. */
-  readonly calls: Calls;
+  readonly calls: AwkwardCalls;
 }
 
-/** Connects a new process. If its clock is wrong, the renewals of its lease can be late, too. */
+/** Connects a new process. The renewals of its lease, and their answers, take up to one of `delaysMs`. */
 export function connect(
   {
     scheduler,
@@ -34,6 +33,7 @@ export function connect(
   number: number,
   plan: ClientPlan,
   driftPpm: number = 0,
+  delaysMs: readonly number[] = driftPpm === 0 ? [0] : [0, 0.6 * LEASE_TTL_MS],
 ): ClientProcess {
   const { seed, nodes } = schedule;
   const actor: Actor = { slot: nodes + number, isAlive: true, gateUs: 0 };
@@ -56,9 +56,12 @@ export function connect(
     maxPending: 1000,
   });
   const kv = KvClient.connect(optionsWith(rng));
-  const calls = storeCalls(optionsWith(new Rng(seed, `commands of client ${number}`)));
+  const calls = new AwkwardCalls(
+    optionsWith(new Rng(seed, `commands of client ${number}`)),
+    new Rng(seed, `polls of client ${number}`),
+  );
   const renewals = new Rng(seed, `renewals of client ${number}`);
-  const maxDelayMs = driftPpm === 0 ? 0 : renewals.pick([0, 0.6 * LEASE_TTL_MS]);
+  const maxDelayMs = renewals.pick(delaysMs);
   const handles = handlesOf(calls, number, renewals, maxDelayMs);
   return { number, actor, clock, kv, calls, ...handles };
 }

@@ -1,5 +1,5 @@
 /**
- * Checks of what the workers of the program in `worker-program.ts` do. S35: a handler begins only with the valid claim on its job, and jobs
+ * Checks of what the workers of the program in `worker-program.ts` do. S35: a handler begins, and runs without an aborted signal, only with the valid claim on its job, and jobs
  * with the same key are done in order. S36: each job is done once, and all steps of a saga are there or all are undone. L13: after the faults
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
@@ -35,7 +35,7 @@ export class JobChecks {
     const isKnown = found !== undefined || this.#isDone(id);
     const isClaimed = found?.state === "running" && found.attempt === attempt;
     if (isClaimed || !isKnown) return;
-    const text = `client ${client + 1} begins attempt ${attempt} of the job ${id}, but has no valid claim on it`;
+    const text = `client ${client + 1} runs attempt ${attempt} of the job ${id}, but has no valid claim on it`;
     this.#report("S35", text);
   }
 

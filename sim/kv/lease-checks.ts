@@ -1,7 +1,7 @@
 /**
  * S31: a lease with any TTL would last at least that long after its client has sent the last renewal that was applied. The checks take
- * every write as such a renewal, and measure the time with the fastest clock that leases allow. S32: a client that believes to hold a lock holds it
- * in the store. L12: at rest, nothing is left that has expired, such as the lock of a dead client.
+ * every write as such a renewal, and measure the time with the fastest clock that leases allow.
+ * L12: at rest, nothing is left that has expired, such as the lock of a dead client.
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
@@ -9,15 +9,12 @@ import type { Ghost } from "../safety/ghost.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../schedule/leases.ts";
 import { MILLION } from "../util/random.ts";
 import type { KvOperation } from "./operation.ts";
-import { LOCK } from "./process.ts";
 import type { StoreModel } from "./store-model.ts";
 
 export class LeaseChecks {
   readonly #ghost: Ghost;
   /** Highest difference between cluster time and the fastest clock that leases allow, in milliseconds. */
   #maxLeadMs = Infinity;
-  /** All tokens with which clients have held the lock. */
-  readonly #tokens = new Set<LogIndex>();
   /** The last entry that was checked. */
   #checked: LogIndex = 0;
 
@@ -44,18 +41,6 @@ export class LeaseChecks {
     const time = this.#ghost.golden.at(index ?? 0)?.entry.time;
     if (!isWrite || time === undefined) return;
     this.#maxLeadMs = Math.min(this.#maxLeadMs, time - fastestMs(startUs));
-  }
-
-  /** S32: a client that believes to hold a lock holds it in the store, so there are never too many holders. */
-  checkHolder({ client, step }: KvOperation, { locks }: StoreModel): void {
-    const token = step?.token;
-    if (token === undefined) return;
-    const isHeld = locks.requests.some((held) => held.name === LOCK && held.token === token);
-    if (isHeld) this.#tokens.add(token);
-    // A token that was never seen here is from an earlier cluster.
-    if (isHeld || !this.#tokens.has(token)) return;
-    const text = `client ${client + 1} believes to hold the lock with the token ${token}, but has lost it`;
-    this.#ghost.report("S32", text, undefined);
   }
 
   /** Checks that all leases and keys that can expire have done so. */

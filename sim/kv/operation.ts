@@ -26,6 +26,8 @@ export interface KvOperation extends ClientOperation {
   result?: KvResult | undefined;
   /** Only for programs, with the outcome `"ok"`. */
   step?: Step | undefined;
+  /** Only for programs: the id of the cluster, if the client has used no other one. */
+  cluster?: string | undefined;
 }
 
 /** Maximum number of characters of a value in descriptions. Longer values are truncated to half of it. */

@@ -1,10 +1,13 @@
 /** Programs of clients. Each one uses a feature of the store as an application does, with several calls. */
 
-import { deadlineSignal } from "../../src/interfaces/clock.ts";
+import { isRaftError } from "../../src/errors.ts";
+import { pause } from "../../src/kv/call-limit.ts";
 import type { Expectation } from "../../src/kv/keys/operations.ts";
-import type { KvValue } from "../../src/kv/keys/values.ts";
+import type { TransactionClient } from "../../src/kv/keys/transaction-function.ts";
 import type { ProgramType } from "../schedule/schedule.ts";
-import { LEASE_TTL_MS } from "./process.ts";
+import { cache, register, watch } from "./cache-programs.ts";
+import { elect, lock } from "./lock-programs.ts";
+import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 import { work } from "./worker-program.ts";
 
@@ -18,45 +21,103 @@ export const PROGRAMS: Readonly<Record<ProgramType, Program>> = {
   transfer,
   lock,
   work,
+  cache,
+  elect,
+  register,
 };
 
-/** Rebuilds the store from a watch of all keys. */
-async function* watch({ kv, clock, timeoutMs }: Process): AsyncGenerator<Step, Step> {
-  const copy = new Map<string, KvValue>();
-  const time = deadlineSignal(clock, timeoutMs, undefined);
-  for await (const { type, index, changes } of kv.watch({ prefix: "", signal: time.signal })) {
-    if (type === "state") copy.clear();
-    for (const change of changes) {
-      if (change.type === "put") copy.set(change.key, change.value);
-      else copy.delete(change.key);
-    }
-    yield { index, answer: `delivers the ${type}`, isState: type === "state", copy };
+/** The error with which the function of a transaction gives up. */
+class Regret extends Error {
+  readonly total: number;
+
+  constructor(total: number) {
+    super("the function gives up");
+    this.total = total;
   }
-  return { index: undefined, answer: "ends" };
 }
 
-/** Moves money from one account to another, with either form of a transaction. The total of all accounts must always be 0. */
-async function* transfer({ kv, rng, timeoutMs }: Process): AsyncGenerator<Step, Step> {
-  const from = rng.pick(ACCOUNTS);
-  const to = rng.pick(ACCOUNTS.filter((key) => key !== from));
-  const total = await kv.transaction(
-    async (tx) => {
-      const balances = new Map<string, number>();
-      for (const key of ACCOUNTS) balances.set(key, Number((await tx.get(key)) ?? 0));
-      tx.put(from, (balances.get(from) ?? 0) - 1);
-      tx.put(to, (balances.get(to) ?? 0) + 1);
-      return [...balances.values()].reduce((sum, balance) => sum + balance, 0);
-    },
-    { timeoutMs },
-  );
-  yield { index: undefined, answer: `finds a total of ${total} and moves money`, total };
+/**
+ * Moves money between accounts, with either form of a transaction, or only adds them up. The total must always be 0. Each transfer by a
+ * function increments a counter of this process.
+ */
+async function* transfer(process: Process): AsyncGenerator<Step, Step> {
+  const { store, rng, number, ending } = process;
+  yield await takeSeat(process);
+  const counted = { key: `transfers/${number}`, min: 0, max: 0 };
+  for (let turns = rng.between(3, 8); turns > 0 && !ending.aborted; turns -= 1) {
+    const plan = rng.pick(["move", "move", "move", "add up", "add up", "regret"] as const);
+    const run = async (tx: TransactionClient): Promise<number> => {
+      const total = await addUp(process, tx);
+      if (plan === "add up") return total;
+      await move(process, tx);
+      tx.increment(counted.key);
+      if (plan === "regret") throw new Regret(total);
+      return total;
+    };
+    let total = 0;
+    try {
+      total = await store.transaction(run, { timeoutMs: rng.pick([100, process.timeoutMs]) });
+      if (plan === "move") counted.min += 1;
+      if (plan === "move") counted.max += 1;
+    } catch (error) {
+      if (error instanceof Regret) total = error.total;
+      else if (!isRaftError(error)) throw error;
+      else if (plan === "move" && error.outcome === "unknown") counted.max += 1;
+    }
+    yield {
+      ...says(`wants to ${plan}, and finds a total of ${total}`),
+      total,
+      counted: { ...counted },
+    };
+  }
+  return moveIfUnchanged(process);
+}
 
-  const read = await kv.get(from, { timeoutMs });
+/** Takes a seat if it is free, as do all programs that start in the same second. Only one of them may succeed. */
+async function takeSeat({ store, clock, rng, timeoutMs }: Process): Promise<Step> {
+  const key = `seat/${Math.floor(clock.now() / 1000)}`;
+  const take = async (tx: TransactionClient): Promise<void> => {
+    if ((await tx.get(key)) !== undefined) return;
+    await pause(clock, rng.below(300));
+    tx.increment(key);
+  };
+  await store.transaction(take, { timeoutMs });
+  return { ...says(`has asked for ${key}`), counted: { key, min: 1, max: 1 } };
+}
+
+/** Reads the accounts in any order, slowly enough for other transfers to come in between. */
+async function addUp({ clock, rng }: Process, tx: TransactionClient): Promise<number> {
+  let total = 0;
+  for (const key of rng.shuffled(ACCOUNTS)) {
+    total += Number((await tx.get(key)) ?? 0);
+    if (rng.chance(500_000)) await pause(clock, rng.below(60));
+  }
+  return total;
+}
+
+/** Deletes an account that becomes empty, so that conditions also concern missing keys. */
+async function move({ rng, note }: Process, tx: TransactionClient): Promise<void> {
+  const [from = "", to = ""] = rng.shuffled(ACCOUNTS);
+  for (const [key, by] of [
+    [from, -1],
+    [to, 1],
+  ] as const) {
+    const balance = Number((await tx.get(key)) ?? 0) + by;
+    if (balance === 0) tx.delete(key);
+    else if (rng.chance(300_000)) tx.increment(key, by);
+    else tx.put(key, balance);
+    if (((await tx.get(key)) ?? 0) !== balance) note(broken("S34", "does not read its own write"));
+  }
+}
+
+async function moveIfUnchanged({ store, rng, timeoutMs }: Process): Promise<Step> {
+  const [from = "", to = ""] = rng.shuffled(ACCOUNTS);
+  const read = await store.get(from, { timeoutMs });
   const expected: Expectation =
     read.modifiedIndex === undefined
       ? { type: "absent" }
       : { type: "index", index: read.modifiedIndex };
-  const { index, status } = await kv.transaction(
+  const { index, status } = await store.transaction(
     {
       when: [{ key: from, expected }],
       then: [
@@ -67,24 +128,4 @@ async function* transfer({ kv, rng, timeoutMs }: Process): AsyncGenerator<Step, 
     { timeoutMs },
   );
   return { index, answer: `is ${status}` };
-}
-
-/** Increments a number under a lock. The process can notice late that it has lost the lock, and can be killed while it holds it. */
-async function* lock(process: Process): AsyncGenerator<Step, Step> {
-  const { lock: shared, resource, clock, rng, timeoutMs, kill } = process;
-  const held = await shared.acquire({ timeoutMs });
-  const releaseAt = clock.now() + 2.5 * LEASE_TTL_MS;
-  let isOverwriting = false;
-  do {
-    const { token } = held;
-    yield { index: undefined, answer: `has the token ${token}`, token, isOverwriting };
-    const before = resource.accepts(token) ? resource.value : undefined;
-    await new Promise<void>((resolve) => void clock.setTimer(rng.below(300), resolve));
-    if (before === undefined || !resource.accepts(token)) continue;
-    isOverwriting = resource.value !== before;
-    resource.value = before + 1;
-  } while (clock.now() < releaseAt);
-  if (rng.chance(300_000)) kill();
-  else await held.release();
-  return { index: undefined, answer: "ends", isOverwriting };
 }

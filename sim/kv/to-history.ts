@@ -46,8 +46,9 @@ export function goldenCommand(
   command: KvCommand | undefined,
 ): GoldenCommand | undefined {
   const key = command !== undefined && "key" in command ? command.key : undefined;
-  const isRandom = key !== undefined && isForRandomCommands(key);
-  const call = command === undefined || isRandom ? undefined : callIn(command);
+  // The keys of elections and services begin with an underscore.
+  const isOther = key !== undefined && (isForRandomCommands(key) || key.startsWith("_"));
+  const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }
 
@@ -58,6 +59,9 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
     case "transfer":
     case "lock":
     case "work":
+    case "cache":
+    case "elect":
+    case "register":
       return undefined;
     case "get":
       return { op: "get", key };

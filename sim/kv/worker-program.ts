@@ -8,7 +8,7 @@ import type { JobHandler, KvJob } from "../../src/kv/jobs/client-attempt.ts";
 import { saga } from "../../src/kv/jobs/saga.ts";
 import type { SagaStep } from "../../src/kv/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
-import { Bookings, LEASE_TTL_MS } from "./process.ts";
+import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
 
 /** Time limit of each call in milliseconds. */
@@ -16,6 +16,8 @@ const CALL_MS = 2000;
 
 /** Time in milliseconds in which a leader must handle what is due. */
 const DUE_MS = 10_000;
+
+const CONCURRENCY = 2;
 
 const SETTINGS = {
   maxAttempts: 3,
@@ -48,8 +50,8 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   yield { index: undefined, answer: `has added ${count} jobs` };
 
   const stopping = new AbortController();
-  const limits = { concurrency: 2, graceMs: rng.pick([0, 300]), signal: stopping.signal };
-  const working = queue.work(handlerOf(process), limits);
+  const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
+  const working = queue.work(counting(process, handlerOf(process)), limits);
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
   const ended = working.catch(() => undefined);
   await pause(clock, rng.between(500, 2 * LEASE_TTL_MS), ending);
@@ -100,11 +102,25 @@ export async function endSchedules(process: Process): Promise<Step> {
   return end;
 }
 
+/** Adds a check that the worker does not run too many handlers at a time. */
+function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<JobData> {
+  let running = 0;
+  return async (job, tx) => {
+    running += 1;
+    if (running > CONCURRENCY) note(broken("S35", `runs ${running} handlers at a time`));
+    try {
+      await handler(job, tx);
+    } finally {
+      running -= 1;
+    }
+  };
+}
+
 function keyFor(rng: Rng): string | undefined {
   return rng.chance(500_000) ? undefined : rng.pick(["x", "y"]);
 }
 
-function handlerOf({ clock, rng, bookings, note }: Process): JobHandler<JobData> {
+function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHandler<JobData> {
   const pass = (job: Pick<KvJob, "signal">): Promise<void> =>
     pause(clock, rng.below(300), job.signal);
   const steps = Bookings.steps.map((name): SagaStep<JobData> => {
@@ -124,11 +140,17 @@ function handlerOf({ clock, rng, bookings, note }: Process): JobHandler<JobData>
   const runSteps = saga(steps);
   return async (job, tx) => {
     const { id, attempt, data } = job;
-    note({ index: undefined, answer: `runs ${id} (attempt ${attempt})`, job: { id, attempt } });
+    const noteClaim = (verb: string): void => {
+      note({ ...says(`${verb} ${id} (attempt ${attempt})`), job: { id, attempt } });
+      if (liveLeases().length === 0)
+        note(broken("S35", `${verb} ${id} too long after the last renewal`));
+    };
+    noteClaim("runs");
     tx.increment(counterOf(id));
     if (data.key !== undefined) tx.append(orderOf(data.key), `${id};`);
     if (data.isSaga) return runSteps(job, tx);
     await pass(job);
+    if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
     if (data.isPoison || rng.chance(100_000)) throw new Error("the job fails");
   };
 }

@@ -69,10 +69,10 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
   const isTiny = profile === "tiny" || (profile !== "calm" && rng("tiny").chance(250_000));
   const raft = drawRaft(rng("raft"), profile, isTiny);
   const clients = drawClients(rng("clients"), nodes, profile);
-  const operations = inBursts(
-    rng("bursts"),
-    withPrograms(
-      rng("programs"),
+  const operations = withPrograms(
+    rng("programs"),
+    inBursts(
+      rng("bursts"),
       withCommands(
         rng("commands"),
         enlarged(
@@ -296,20 +296,35 @@ function withCommands(
 /** Minimum deadline of the calls of a program. With less time, most programs would end at their first call. */
 const MIN_PROGRAM_MS = 2000;
 
-/** Replaces a few of the random commands by programs that make several calls. */
+/** Time in milliseconds within which the programs of a group start. */
+const GROUP_MS = 300;
+
+/** Replaces a few of the random commands by programs that make several calls. Most start in groups of one kind, so that they compete. */
 function withPrograms(
   rng: Rng,
   operations: readonly PlannedOperation[],
 ): readonly PlannedOperation[] {
-  return operations.map((operation) =>
-    operation.type === "command" && rng.chance(30_000)
-      ? {
-          ...operation,
-          type: rng.pick([...PROGRAM_TYPES, "work"]),
-          deadlineMs: Math.max(MIN_PROGRAM_MS, operation.deadlineMs),
-        }
-      : operation,
-  );
+  const types = rng.shuffled([...PROGRAM_TYPES, "lock", "work"] as const);
+  let groups = 0;
+  let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];
+  return operations.map((operation, at) => {
+    if (operation.type !== "command") return operation;
+    // Seeds with few operations get programs, too.
+    if (group.length === 0 && rng.chance(at < 60 ? 200_000 : 15_000)) {
+      const type = types[groups++ % types.length] ?? "lock";
+      const size =
+        type === "watch" ? 1 : rng.between(type === "work" ? 1 : 2, type === "work" ? 3 : 4);
+      const key = rng.below(3);
+      group = Array.from({ length: size }, () => ({
+        type,
+        key,
+        atMs: Math.max(0, operation.atMs - rng.below(GROUP_MS)),
+      }));
+    }
+    const program = group.pop();
+    const deadlineMs = Math.max(MIN_PROGRAM_MS, operation.deadlineMs);
+    return program === undefined ? operation : { ...operation, ...program, deadlineMs };
+  });
 }
 
 /** Makes a few writes large in some seeds, so that snapshots have several chunks and messages take longer. */

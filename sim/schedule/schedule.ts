@@ -160,16 +160,34 @@ export const OPERATION_TYPES = [
   "watch",
   /** A program that moves money between accounts. */
   "transfer",
-  /** A program that uses a resource under a lock. */
+  /** A program that uses a resource under a lock or a semaphore. */
   "lock",
   /** A program that adds jobs and runs a worker. */
   "work",
+  /** A program that reads a cache and changes its keys. */
+  "cache",
+  /** A program that is a candidate in an election. */
+  "elect",
+  /** A program that registers an instance of a service, and follows the others. */
+  "register",
 ] as const;
 export type OperationType = (typeof OPERATION_TYPES)[number];
 
 /** Programs make several calls. */
-export type ProgramType = Extract<OperationType, "watch" | "transfer" | "lock" | "work">;
-export const PROGRAM_TYPES: readonly ProgramType[] = ["watch", "transfer", "lock", "work"];
+export const PROGRAM_TYPES = [
+  "watch",
+  "transfer",
+  "lock",
+  "work",
+  "cache",
+  "elect",
+  "register",
+] as const;
+export type ProgramType = (typeof PROGRAM_TYPES)[number];
+
+export function isProgram(type: OperationType): type is ProgramType {
+  return PROGRAM_TYPES.some((each) => each === type);
+}
 
 export interface Fault {
   readonly id: number;

@@ -6,6 +6,7 @@
 
 import { runSchedule } from "../../../sim/kv/run.ts";
 import { expect, test } from "vitest";
+import { isProgram } from "../../../sim/schedule/schedule.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import type { Fault, Schedule } from "../../../sim/schedule/schedule.ts";
 import type { TraceEvent } from "../../../sim/engine/trace.ts";
@@ -34,7 +35,7 @@ function scheduleOf(seed: number, preVote: boolean): Schedule {
   // Locks and jobs can be lost without a fault, because some renewals of their leases take long. After random commands, the run would
   // wait until everything that they have created has expired.
   const operations = calm.operations
-    .filter(({ type }) => type !== "lock" && type !== "work" && type !== "command")
+    .filter(({ type }) => !isProgram(type) && type !== "command")
     .map((operation) => ({ ...operation, deadlineMs: 2000 }));
   return { ...calm, raft: { ...calm.raft, preVote }, operations, faults: CUT };
 }

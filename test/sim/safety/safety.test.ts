@@ -824,31 +824,6 @@ describe("checks of results", () => {
     expect(properties()).toEqual(["S34"]);
   });
 
-  test("a client that still believes to hold a lock that it has lost violates S32", () => {
-    const checks = new LeaseChecks(ghost);
-    const store = new StoreModel();
-    const use = (token: number): void => {
-      const step = { index: undefined, answer: "", token };
-      checks.checkHolder(operation(1, "lock", { step }), store);
-    };
-    const request = { name: "resource", lease: 1, request: 1 };
-    store.apply(
-      { type: "grant-lease", ttlMs: 2000, host: "", process: 1, wallTime: 0 },
-      { index: 1, time: 0 },
-    );
-    store.apply(
-      { type: "acquire", ...request, mode: "write", permits: undefined, wait: true },
-      { index: 2, time: 0 },
-    );
-    use(2);
-    // From an earlier cluster.
-    use(9);
-    expect(properties()).toEqual([]);
-    store.apply({ type: "tick" }, { index: 3, time: 2001 });
-    use(2);
-    expect(properties()).toEqual(["S32"]);
-  });
-
   test("a write that the resource accepts from an earlier holder of its lock violates S32", () => {
     const checks = new ClientChecks(ghost, machines);
     const step = { index: undefined, answer: "" };
