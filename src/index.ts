@@ -23,6 +23,7 @@ export { defaultNodeLimits, defaultSnapshotPolicy } from "./node/options.ts";
 export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";
 export type { ClientService, NodeOptions } from "./node/node.ts";
 export type { CompletionHandler } from "./interfaces/completion-handler.ts";
+export { Topics, Wait } from "./interfaces/waiting.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
 export type { JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied, ReadArguments } from "./interfaces/results.ts";

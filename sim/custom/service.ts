@@ -4,6 +4,7 @@
  * type, so client and member exchange them in memory.
  */
 
+import { rejection } from "../../src/errors.ts";
 import type { RaftError } from "../../src/errors.ts";
 import type { RaftNode } from "../../src/node/node.ts";
 import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
@@ -59,6 +60,8 @@ export class Service implements ConnectionHandler, CompletionHandler<unknown> {
   readonly #node: RaftNode;
   readonly #connection: Connection;
   readonly #exchange: Exchange;
+  /** The functions that end the queries which wait, by request. */
+  readonly #waiting = new Map<number, (error: RaftError) => void>();
 
   constructor(node: RaftNode, connection: Connection, exchange: Exchange) {
     this.#node = node;
@@ -76,6 +79,12 @@ export class Service implements ConnectionHandler, CompletionHandler<unknown> {
 
   onClose(): void {
     // Later replies are ignored.
+    for (const cancel of this.#waiting.values())
+      cancel(rejection("RAFT_ABORTED", "the client is gone"));
+  }
+
+  waiting(number: number, cancel: (error: RaftError) => void): void {
+    this.#waiting.set(number, cancel);
   }
 
   completed(number: number, index: number, value: unknown): void {

@@ -51,7 +51,7 @@ async function untilReady(
 ): Promise<string | undefined> {
   const link = linkToMember(endpoint, new TcpClientLink({ tls }));
   const calls = new Calls({ endpoints: [endpoint], timeoutMs, link });
-  const query = encodeMemberRequest(1, { type: "ready" });
+  const query = encodeMemberRequest({ type: "ready" });
   try {
     await calls.run({ type: "members", query, repetition: query }, () => undefined);
     return undefined;

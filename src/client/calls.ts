@@ -14,7 +14,7 @@ import { ReadRequest, WriteRequest } from "./operation.ts";
 import type { OperationRequest, WriteConditions } from "./operation.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { CallOptions, ClientSettings, ConnectOptions, ReadCallOptions } from "./options.ts";
-import { LONG_POLL_MS, MAX_COMMAND_BYTES } from "./protocol.ts";
+import { MAX_COMMAND_BYTES } from "./protocol.ts";
 import { MAX_QUERY_BYTES } from "./requests.ts";
 
 /**
@@ -33,27 +33,17 @@ const readRules: Rules<keyof ReadCallOptions> = {
 const NO_OPTIONS: CallOptions = {};
 const NO_CONDITIONS: WriteConditions = {};
 
-/** Maximum number of long polls that a client sends at a time. Members accept slightly more per connection. */
-const MAX_POLLS = 1000;
-
 /** All methods throw if an argument is invalid. */
 export class Calls {
   readonly settings: ClientSettings;
   readonly #cluster = new KnownCluster();
   readonly #dispatcher: Dispatcher;
-  /** The connection for long polls. It is separate, because other answers arrive much sooner. Only created if it is needed. */
-  #polls: Dispatcher | undefined;
   readonly #closing = new AbortController();
 
   /** Takes the arguments of `clientSettingsOf`. */
   constructor(options: ConnectOptions, moreRules: Rules = {}, fixedName?: string) {
     this.settings = clientSettingsOf(options, moreRules, fixedName);
-    const answerTimeoutMs = this.settings.attemptTimeoutMs;
-    this.#dispatcher = new Dispatcher({
-      ...this.settings,
-      cluster: this.#cluster,
-      answerTimeoutMs,
-    });
+    this.#dispatcher = new Dispatcher(this.settings, this.#cluster);
   }
 
   /** Changes if another cluster replaces the former one, or if the cluster is rolled back. `""` until a cluster has answered. */
@@ -99,7 +89,7 @@ export class Calls {
   }
 
   /**
-   * Sends a query that a member may answer as late as after `LONG_POLL_MS`. By default the call has no time limit, and moves from
+   * Sends a query that may wait for a change. By default the call has no time limit, and moves from
    * member to member until one answers. But if none has ever answered, it rejects after the `timeoutMs` of the client. Rejects with
    * `RAFT_LOST` instead of sending the query to another timeline than `timeline`.
    */
@@ -110,24 +100,11 @@ export class Calls {
     timeline?: string,
   ): Promise<Value> {
     const request = new ReadRequest(READ_TYPES[consistency], queryBytes(query), true, timeline);
-    const send = (): Promise<Value> => this.#poll(request, accept, { signal, timeoutMs });
+    const send = (): Promise<Value> => this.#dispatcher.run(request, accept, { signal, timeoutMs });
     // If the addresses are wrong, the caller would wait forever.
     if (timeoutMs === Infinity && !this.hasAnswered)
       return this.run({ type: "status" }, () => undefined, { signal }).then(send);
     return send();
-  }
-
-  #poll<Value>(request: ReadRequest, accept: Accept<Value>, options: CallOptions): Promise<Value> {
-    // Nothing would close the connection that is created here.
-    if (this.closing.aborted)
-      return Promise.reject(rejection("RAFT_STOPPED", "the client is closed"));
-    this.#polls ??= new Dispatcher({
-      ...this.settings,
-      cluster: this.#cluster,
-      answerTimeoutMs: LONG_POLL_MS + this.settings.attemptTimeoutMs,
-      maxInFlight: MAX_POLLS,
-    });
-    return this.#polls.run(request, accept, options);
   }
 
   /** Makes a call that does not concern the state machine. */
@@ -143,7 +120,7 @@ export class Calls {
 
   async close(): Promise<void> {
     this.#closing.abort();
-    await Promise.all([this.#dispatcher.close(), this.#polls?.close()]);
+    await this.#dispatcher.close();
   }
 }
 

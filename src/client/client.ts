@@ -22,10 +22,10 @@ import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
 import { decodeResult } from "./encoded-result.ts";
-import { encodeMemberRequest, memberAnswerFrom } from "./member-requests.ts";
+import { encodeMemberRequest } from "./member-requests.ts";
 import type { MemberRequest } from "./member-requests.ts";
 import type { CallOptions, ConnectOptions, ReadCallOptions } from "./options.ts";
-import { statusFrom } from "./status.ts";
+import { membersFrom, statusFrom } from "./status.ts";
 import type { RemoteStatus } from "./status.ts";
 
 /**
@@ -71,8 +71,6 @@ import type { RemoteStatus } from "./status.ts";
  */
 export class RaftClient<Machine extends StateMachine = StateMachine> implements AsyncDisposable {
   readonly #calls: Calls;
-  /** Number of calls that change the members or the leader. */
-  #memberCalls = 0;
 
   /**
    * Creates a client for the members at one address `host:port`, at several addresses, or with more options. It connects with the
@@ -108,7 +106,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
 
   /**
    * Passes a query to the state machine and resolves with its answer. The query must be plain data of at most 16 KiB in
-   * MessagePack. It can be left out if the state machine needs none.
+   * MessagePack. It can be left out if the state machine needs none. A query that waits for a change (see `Topics`) lasts until
+   * `timeoutMs`, delays no other call, and is repeated if the client moves to another member.
    *
    * Rejects with `RAFT_QUERY_FAILED` if the state machine throws an error, or if its answer is not plain data or is longer than
    * 8 MiB.
@@ -192,9 +191,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
     repetition: MemberRequest = request,
   ): Promise<MembersChanged> {
     return orReject(() => {
-      this.#memberCalls += 1;
-      const query = encodeMemberRequest(this.#memberCalls, request);
-      const again = encodeMemberRequest(this.#memberCalls, repetition);
+      const query = encodeMemberRequest(request);
+      const again = encodeMemberRequest(repetition);
       return this.#calls.run({ type: "members", query, repetition: again }, acceptMembers, options);
     });
   }
@@ -225,7 +223,5 @@ function acceptAnswer<Answer>(
 }
 
 function acceptMembers(index: LogIndex, value: unknown): MembersChanged {
-  const answer = memberAnswerFrom(value);
-  if (answer.type !== "done") throw new TypeError("expected the end of a change of members");
-  return { index, members: answer.members };
+  return { index, members: membersFrom(value) };
 }

@@ -4,7 +4,8 @@
  *
  * A busy node answers late, but roughly in order, so its connection stays open. Closing it would only add work, because
  * all unanswered requests would have to be sent again. For the same reason, a large request has more time, and each part of a
- * large response that arrives is progress.
+ * large response that arrives is progress. After half of the time without progress, the client sends a ping. If the node answers
+ * it, the node works, and the oldest request is only slow. Pings also watch the node while all requests wait for a change.
  */
 
 import { messageOf, RaftError } from "../errors.ts";
@@ -19,6 +20,9 @@ import { Ring } from "./ring.ts";
 
 /** Number of bytes of a request for which its answer may take a millisecond longer. */
 const BYTES_PER_MS = 1024;
+
+/** Maximum time for which pings excuse an unanswered request, as a multiple of the time limit. */
+const MAX_PATIENCE = 30;
 
 /** A request that has no id yet, and the owner that receives the response. */
 export interface OutgoingRequest<Owner> {
@@ -51,6 +55,10 @@ export interface ConnectionEvents<Owner> {
    * closed.
    */
   onResponse(owner: Owner, response: ClientResponse): void;
+  /** The request waits for a change, and no longer counts as in flight. `id` can be used to cancel it. */
+  onWaiting?(owner: Owner, id: number): void;
+  /** Asks for a ping, because the node has made no progress for a while. Call `onAlive` when it is answered. */
+  onSilence?(): void;
   /** Called after all responses of a frame, if it has any. */
   onFrameEnd(): void;
   /** Called once, when the connection has ended for any reason. `unanswered` is in the order of sending. */
@@ -67,12 +75,16 @@ export class ClientConnection<Owner> implements ConnectionHandler {
    */
   readonly #inFlight = new Ring<SentRequest<Owner>>(0);
   #bytesInFlight = 0;
+  /** The owners of the requests that wait for a change, by id. */
+  readonly #waiting = new Map<number, Owner>();
   /** Time limit for connecting. Only set while the client connects. */
   #attempt: Deadline | undefined;
   #connection: Connection | undefined;
   #timer: Timer | undefined;
   /** When the oldest request was last answered, or a part of a large frame has arrived. */
   #progressAt = -Infinity;
+  /** When a ping was last answered. */
+  #aliveAt = -Infinity;
   /** The reason why the connection has ended. */
   #reason: RaftError | undefined;
   /** Ends the wait for the first frame of the node. */
@@ -123,9 +135,10 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     return this.#bytesInFlight;
   }
 
-  /** Owners of the unanswered requests, in the order of sending. */
+  /** Owners of the unanswered requests: first those that wait, then the others in the order of sending. */
   get unanswered(): Owner[] {
-    return Array.from(this.#inFlight.entries(), ([, { owner }]) => owner);
+    const inFlight = Array.from(this.#inFlight.entries(), ([, { owner }]) => owner);
+    return [...this.#waiting.values(), ...inFlight];
   }
 
   send(outgoing: readonly OutgoingRequest<Owner>[]): void {
@@ -136,7 +149,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
       this.#inFlight.set(this.#inFlight.end, new SentRequest(owner, sentAt, bytes));
       this.#bytesInFlight += bytes;
     }
-    if (this.#timer === undefined) this.#checkProgressIn(this.#attemptTimeoutMs);
+    if (this.#timer === undefined) this.#checkProgressIn(this.#attemptTimeoutMs / 2);
     for (const frame of frames) this.#connection?.send(frame);
   }
 
@@ -152,6 +165,11 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     this.#events.onLost(this.unanswered, reason);
   }
 
+  /** Notes that the node has answered a ping. */
+  onAlive(): void {
+    this.#aliveAt = this.#clock.now();
+  }
+
   onProgress(): void {
     this.#attempt?.renew();
     this.#progressAt = this.#clock.now();
@@ -165,9 +183,10 @@ export class ClientConnection<Owner> implements ConnectionHandler {
       for (const response of decodeResponses(frame)) {
         if (response.type === "cluster") this.#introduce(response);
         else if (response.type === "timeline") this.#events.onTimeline?.(response);
+        else if (response.type === "waiting") this.#onWaiting(response.ids);
         else this.#deliver(response);
         if (this.ended) return;
-        isAnswer ||= response.type === "done" || response.type === "failed";
+        isAnswer ||= response.type !== "cluster" && response.type !== "timeline";
       }
     } catch (cause) {
       this.close(new RaftError("RAFT_BAD_FRAME", messageOf(cause), { cause }));
@@ -189,12 +208,33 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   }
 
   #deliver(response: ClientResponse): void {
-    const found = this.#inFlight.get(response.id);
-    if (found === undefined)
-      throw new TypeError(`received a response to the unknown request ${response.id}`);
+    const { id } = response;
+    const waiting = this.#waiting.size === 0 ? undefined : this.#waiting.get(id);
+    if (waiting !== undefined) {
+      this.#events.onResponse(waiting, response);
+      this.#waiting.delete(id);
+      return;
+    }
+    const found = this.#find(id);
     this.#events.onResponse(found.owner, response);
-    this.#inFlight.delete(response.id);
+    this.#inFlight.delete(id);
     this.#bytesInFlight -= found.bytes;
+  }
+
+  #onWaiting(ids: readonly number[]): void {
+    for (const id of ids) {
+      const { owner, bytes } = this.#find(id);
+      this.#inFlight.delete(id);
+      this.#bytesInFlight -= bytes;
+      this.#waiting.set(id, owner);
+      this.#events.onWaiting?.(owner, id);
+    }
+  }
+
+  #find(id: number): SentRequest<Owner> {
+    const found = this.#inFlight.get(id);
+    if (found !== undefined) return found;
+    throw new TypeError(`received a response to the unknown request ${id}`);
   }
 
   /** After a pause of this process, timers run before the client reads what has arrived meanwhile. So the check comes later. */
@@ -207,11 +247,16 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   #checkProgress(): void {
     this.#timer = undefined;
     const oldest = this.#inFlight.get(this.#inFlight.lowest);
-    if (oldest === undefined || this.ended) return;
-    const since = Math.max(oldest.sentAt, this.#progressAt);
-    const timeoutMs = this.#attemptTimeoutMs + Math.floor(oldest.bytes / BYTES_PER_MS);
-    const remainingMs = since + timeoutMs - this.#clock.now();
-    if (remainingMs > 0) this.#checkProgressIn(remainingMs);
-    else this.close(new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`));
+    if (this.ended || (oldest === undefined && this.#waiting.size === 0)) return;
+    const now = this.#clock.now();
+    const timeoutMs = this.#attemptTimeoutMs + Math.floor((oldest?.bytes ?? 0) / BYTES_PER_MS);
+    const excusedAt = Math.min(this.#aliveAt, (oldest?.sentAt ?? now) + MAX_PATIENCE * timeoutMs);
+    const silentMs = now - Math.max(oldest?.sentAt ?? -Infinity, this.#progressAt, excusedAt);
+    const pingAfterMs = this.#attemptTimeoutMs / 2;
+    if (silentMs < pingAfterMs) return this.#checkProgressIn(pingAfterMs - silentMs);
+    if (oldest !== undefined && silentMs >= timeoutMs)
+      return this.close(new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`));
+    this.#checkProgressIn(Math.min(pingAfterMs, oldest ? timeoutMs - silentMs : Infinity));
+    this.#events.onSilence?.();
   }
 }

@@ -2,26 +2,34 @@
  * Sends calls to the leader. It combines the calls of one turn into one frame, follows redirects, opens the session
  * that writes need, retries with growing waits, and ends calls at their deadline.
  *
- * Every unsettled call is either in `#waiting` or has an attempt in flight. There is at most one connection. When it
- * ends, its calls return to the front of the queue.
+ * Every unsettled call is either in a queue, has an attempt in flight, or waits on the node for a change. There is at most one
+ * connection. When it ends, its calls return to the front of their queues. So waiting moves with the client.
  */
 
 import { isRaftError, RaftError, type RaftErrorCode, messageOf, rejection } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import { deadlineSignal } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
-import { CROWDED, hasAbandonedPolls } from "./abandoned-polls.ts";
+import { encode } from "../util/msgpack.ts";
 import { DeadlineTimer } from "./deadline-timer.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { Endpoints } from "./endpoints.ts";
 import { wrongStateMachine } from "./known-cluster.ts";
+import type { KnownCluster } from "./known-cluster.ts";
 import { statusFrom } from "./status.ts";
-import type { CallOptions, DispatcherSettings } from "./options.ts";
+import type { CallOptions, ClientSettings } from "./options.ts";
 import { LinkedQueue } from "./linked-queue.ts";
-import { isForAnyNode, isForStateMachine, isUnsettled, isUrgent, Operation } from "./operation.ts";
-import type { OperationRequest, ReadRequest, RequestOwner } from "./operation.ts";
-import { memberAnswerFrom } from "./member-requests.ts";
+import {
+  isForAnyNode,
+  isForStateMachine,
+  isUnsettled,
+  isUrgent,
+  Operation,
+  ReadRequest,
+} from "./operation.ts";
+import type { OperationRequest, RequestOwner } from "./operation.ts";
+import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "./protocol.ts";
 import type { ClientResponse, ClusterInfo, DoneResponse, TimelineInfo } from "./protocol.ts";
 import { bodyBytes } from "./requests.ts";
 import type { RequestBody } from "./requests.ts";
@@ -37,7 +45,11 @@ import { TimelineCheck } from "./timeline-check.ts";
  */
 const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
 
+/** Maximum number of polls in flight, in addition to `maxInFlight` other requests. */
+const MAX_POLLS_IN_FLIGHT = 256;
+
 const STATUS: RequestBody = { type: "status" };
+const PING: RequestBody = { type: "ping" };
 
 /**
  * A command without an effect, because log entry 1 never opens a session. Its answer shows whether a node only lags. Unlike a read, it is
@@ -49,15 +61,26 @@ const PROBE: RequestBody = {
 };
 
 export class Dispatcher implements ConnectionEvents<RequestOwner> {
-  readonly #settings: DispatcherSettings;
+  readonly #settings: ClientSettings;
+  readonly #cluster: KnownCluster;
   readonly #clock: Clock;
   readonly #endpoints: Endpoints;
   /** Aborts an attempt to connect when the client is closed. */
   readonly #closing = new AbortController();
   #closed = false;
-  readonly #waiting = new LinkedQueue<Operation>();
-  /** Number of unsettled calls. */
+  readonly #queue = new LinkedQueue<Operation>();
+  /** The polls to send. They come after all other calls, so that thousands of them delay none. */
+  readonly #pollQueue = new LinkedQueue<Operation>();
+  /** While this timer is running, the client sends no polls, because the node has refused one. */
+  #pollPause: Timer | undefined;
+  /** Numbers of unsettled polls, and of other unsettled calls. */
+  #polls = 0;
   #pending = 0;
+  /** The ids of requests that still wait on the node, although their calls have ended. */
+  #abandoned: number[] = [];
+  /** The polls of which the node has not said yet that they wait. They take no places of other calls. */
+  readonly #pollsInFlight = new Set<RequestOwner>();
+  #isPinging = false;
   #connection: ClientConnection<RequestOwner> | undefined;
   /** The reason why the node of the connection must not receive commands and queries. */
   #mismatch: RaftError | undefined;
@@ -79,8 +102,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   /** Whether a response has reported a busy node. The client then waits at the end of the current frame. */
   #mustWait = false;
 
-  constructor(settings: DispatcherSettings) {
-    const { endpoints, random, clock, cluster } = settings;
+  constructor(settings: ClientSettings, cluster: KnownCluster) {
+    const { endpoints, random, clock } = settings;
+    this.#cluster = cluster;
     this.#settings = settings;
     this.#clock = clock;
     this.#endpoints = new Endpoints(endpoints, random, clock, cluster);
@@ -108,7 +132,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         operation.watch(signal, () =>
           this.#fail(operation, "RAFT_ABORTED", "the call was aborted", signal.reason),
         );
-      this.#pending += 1;
+      this.#count(operation, 1);
       this.#enqueue(operation);
       this.#deadlineTimer.setFor(operation.deadline);
       this.#scheduleSending();
@@ -123,6 +147,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       const reason = rejection("RAFT_STOPPED", "the client was closed");
       for (const operation of this.#unsettled()) this.#fail(operation, reason.code, reason.message);
       this.#pause?.cancel();
+      this.#pollPause?.cancel();
       this.#deadlineTimer.cancel();
       this.#closeSession();
       this.#connection?.close(reason);
@@ -146,12 +171,43 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   onResponse(owner: RequestOwner, response: ClientResponse): void {
+    if (this.#pollsInFlight.size > 0) this.#pollsInFlight.delete(owner);
+    if (owner === "cancel") return;
+    if (owner === "ping") return this.#onPong(response);
     if (owner === "check") this.#isProbing = false;
     if (response.type === "failed") return this.#onFailed(owner, response.error);
     this.#endpoints.onDone();
     if (owner === "session") this.#onSession(response);
     else if (owner === "check") this.#check.onCurrent();
     else this.#onDone(owner, response);
+  }
+
+  onWaiting(owner: RequestOwner, id: number): void {
+    if (typeof owner === "string") return;
+    this.#pollsInFlight.delete(owner);
+    // This is no progress yet: a follower lets queries wait each time that it refuses a write.
+    owner.waits(id);
+    if (owner.settled) return void this.#abandoned.push(id);
+    const { request } = owner;
+    if (!(request instanceof ReadRequest)) return;
+    this.#count(owner, -1);
+    owner.isPoll = true;
+    this.#count(owner, 1);
+    this.#onRead(owner, request);
+  }
+
+  /**
+   * Asks the node whether it still works. Commands and reads need a node that follows a leader. For other calls, any answer will do,
+   * and the status also says what a change of the members waits for.
+   */
+  onSilence(): void {
+    const operations = this.#connection?.unanswered.filter(isUnsettled) ?? [];
+    if (this.#isPinging || this.#connection === undefined) return;
+    const needsLeader = operations.some(
+      ({ request }) => isForStateMachine(request) && !isForAnyNode(request),
+    );
+    this.#isPinging = true;
+    this.#connection.send([{ owner: "ping", body: needsLeader ? PING : STATUS }]);
   }
 
   onFrameEnd(): void {
@@ -172,22 +228,62 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#mustWait = false;
     const again = unanswered.filter(isUnsettled);
     for (const operation of again) operation.lost(error);
-    this.#waiting.addFirst(again);
-    if (error === CROWDED) this.#scheduleSending();
-    else this.#onLost(error);
+    this.#queue.addFirst(again.filter(({ isPoll }) => !isPoll));
+    this.#pollQueue.addFirst(again.filter(({ isPoll }) => isPoll));
+    this.#abandoned = [];
+    this.#pollsInFlight.clear();
+    this.#isPinging = false;
+    this.#onLost(error);
   }
 
   #refusal(request: OperationRequest, signal: AbortSignal | undefined): RaftError | undefined {
     if (this.#closed) return rejection("RAFT_STOPPED", "the client is closed");
     if (signal?.aborted === true)
       return rejection("RAFT_ABORTED", "the call was aborted", { cause: signal.reason });
+    if (request instanceof ReadRequest && request.isPoll) {
+      if (this.#polls < MAX_WAITING) return undefined;
+      return rejection("RAFT_OVERLOADED", `the client already waits for ${this.#polls} changes`);
+    }
     if (this.#pending < this.#settings.maxPending || isUrgent(request)) return undefined;
     return rejection("RAFT_OVERLOADED", `the client already has ${this.#pending} unfinished calls`);
   }
 
   #enqueue(operation: Operation): void {
-    if (isUrgent(operation.request)) this.#waiting.addFirst([operation]);
-    else this.#waiting.add(operation);
+    if (isUrgent(operation.request)) this.#queue.addFirst([operation]);
+    else this.#queueOf(operation).add(operation);
+  }
+
+  #queueOf({ isPoll }: Operation): LinkedQueue<Operation> {
+    return isPoll ? this.#pollQueue : this.#queue;
+  }
+
+  #count({ isPoll }: Operation, by: 1 | -1): void {
+    if (isPoll) this.#polls += by;
+    else this.#pending += by;
+  }
+
+  #onPong(response: ClientResponse): void {
+    this.#isPinging = false;
+    if (response.type === "failed") {
+      // A node that is too busy for a ping still works.
+      if (response.error.code !== "RAFT_OVERLOADED") return this.#onFailed("ping", response.error);
+      return this.#connection?.onAlive();
+    }
+    const operations = this.#connection?.unanswered.filter(isUnsettled) ?? [];
+    // A request whose caller has given up must not keep the connection open if it is never answered.
+    if (operations.length > 0) this.#connection?.onAlive();
+    this.#progressed();
+    if (response.value === null) return;
+    const { waitingFor } = statusFrom(response.value);
+    for (const operation of operations)
+      if (operation.waitingFor !== undefined)
+        operation.waitingFor = waitingFor ?? operation.waitingFor;
+  }
+
+  /** Checks the timeline after the node has run the query. Returns whether the read goes on. */
+  #onRead(operation: Operation, request: ReadRequest): boolean {
+    if (request.type !== "local-read") this.#check.onCurrent();
+    return this.#allowsRead(operation, request);
   }
 
   #onDone(operation: Operation, { index, value }: DoneResponse): void {
@@ -202,20 +298,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         const refusal = rejection("RAFT_NOT_LEADER", `${id} does not lead`, { leader });
         return this.#onFailed(operation, refusal);
       }
-      case "members": {
-        const answer = memberAnswerFrom(value);
-        if (answer.type === "done") return this.#succeed(operation, index, value);
-        // The node answers after a while, so asking again at once is no load.
-        operation.pending(answer.waitingFor);
-        this.#enqueue(operation);
-        return;
-      }
       case "read":
       case "lease-read":
       case "local-read":
-        if (operation.request.type !== "local-read") this.#check.onCurrent();
-        if (this.#allowsRead(operation, operation.request)) this.#succeed(operation, index, value);
+        if (this.#onRead(operation, operation.request)) this.#succeed(operation, index, value);
         return;
+      case "members":
       case "status":
         this.#succeed(operation, index, value);
         return;
@@ -258,6 +346,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   #onFailed(owner: RequestOwner, error: RaftError): void {
+    // The response to a cancellation.
+    if (owner instanceof Operation && owner.settled && owner.waitingId !== undefined) return;
     const advice = adviceOn(error.code, typeof owner === "string" ? undefined : owner.request);
     if (owner === "session") {
       this.#sessions.onNotOpened();
@@ -269,6 +359,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         return;
       }
       this.#enqueue(owner);
+      if (advice === "wait" && owner.isPoll) return this.#pausePolls();
     }
     if (advice !== "move on") this.#mustWait = true;
     else if (this.#moveReason?.leader === undefined) this.#moveReason = error;
@@ -284,7 +375,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   #succeed(operation: Operation, index: LogIndex, value: unknown): void {
     operation.succeed(index, value);
-    this.#pending -= 1;
+    this.#count(operation, -1);
     this.#progressed();
   }
 
@@ -293,8 +384,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     // An earlier error does not explain why a change of the members still goes on.
     const earlier = operation.waitingFor === undefined ? this.#lastError : undefined;
     operation.fail(code, message, cause ?? operation.lastError ?? earlier);
-    this.#pending -= 1;
-    this.#waiting.delete(operation);
+    this.#count(operation, -1);
+    this.#queueOf(operation).delete(operation);
+    if (operation.waitingId !== undefined) this.#abandoned.push(operation.waitingId);
     // Other writes may have waited for this one, if it was the oldest of its session.
     this.#scheduleSending();
   }
@@ -305,28 +397,58 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#waits = 0;
   }
 
+  get #hasRequests(): boolean {
+    return this.#queue.size + this.#pollQueue.size + this.#abandoned.length > 0;
+  }
+
   #scheduleSending(): void {
-    if (this.#isSendingScheduled || this.#waiting.size === 0 || this.#closed) return;
+    if (this.#isSendingScheduled || !this.#hasRequests || this.#closed) return;
     this.#isSendingScheduled = true;
     this.#clock.defer(() => {
       this.#isSendingScheduled = false;
-      this.#sendWaiting();
+      this.#sendQueued();
     });
   }
 
-  /** Sends all waiting requests that the limits allow. Connects first if necessary. */
-  #sendWaiting(): void {
-    if (this.#closed || this.#pause !== undefined || this.#waiting.size === 0) return;
-    if (this.#connection === undefined) {
+  /** Sends all queued requests that the limits allow. Connects first if necessary. */
+  #sendQueued(): void {
+    if (this.#closed || this.#pause !== undefined || !this.#hasRequests) return;
+    const connection = this.#connection;
+    if (connection === undefined) {
       this.#dialing ??= this.#dial();
       return;
     }
     const outgoing: OutgoingRequest<RequestOwner>[] = [];
-    const room = this.#settings.maxInFlight - this.#connection.inFlight;
-    if (room <= 0 && hasAbandonedPolls(this.#connection.unanswered))
-      return this.#connection.close(CROWDED);
-    let bytes = this.#connection.bytesInFlight;
-    let next = this.#waiting.first;
+    while (this.#abandoned.length > 0) {
+      const query = encode(this.#abandoned.splice(0, MAX_ITEMS_PER_FRAME));
+      outgoing.push({ owner: "cancel", body: { type: "cancel", query } });
+    }
+    const { maxInFlight } = this.#settings;
+    this.#take(
+      this.#queue,
+      outgoing,
+      maxInFlight - connection.inFlight + this.#pollsInFlight.size,
+      connection.bytesInFlight,
+    );
+    if (this.#pollQueue.size > 0 && this.#pollPause === undefined)
+      this.#take(
+        this.#pollQueue,
+        outgoing,
+        outgoing.length + MAX_POLLS_IN_FLIGHT - this.#pollsInFlight.size,
+        0,
+      );
+    if (outgoing.length > 0) connection.send(outgoing);
+  }
+
+  /** Moves requests from a queue to `outgoing`, until that has `room` of them. `bytes` are in flight already. */
+  #take(
+    queue: LinkedQueue<Operation>,
+    outgoing: OutgoingRequest<RequestOwner>[],
+    room: number,
+    bytesInFlight: number,
+  ): void {
+    let bytes = bytesInFlight;
+    let next = queue.first;
     while (next !== undefined && outgoing.length < room && bytes < MAX_BYTES_IN_FLIGHT) {
       const operation = next;
       next = operation.behind;
@@ -340,12 +462,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         if (first !== undefined) outgoing.push(first);
         continue;
       }
-      this.#waiting.delete(operation);
+      queue.delete(operation);
       operation.sent();
+      if (operation.isPoll) this.#pollsInFlight.add(operation);
       outgoing.push({ owner: operation, body });
       bytes += bodyBytes(body);
     }
-    if (outgoing.length > 0) this.#connection.send(outgoing);
   }
 
   /** Returns the request for whose answer writes wait, unless it is in flight already. */
@@ -381,7 +503,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       case "leader":
         return STATUS;
       case "write": {
-        const { rollback, timeline } = this.#settings.cluster;
+        const { rollback, timeline } = this.#cluster;
         if (rollback !== undefined) this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
         else if (!request.isFor(timeline))
           this.#fail(
@@ -397,7 +519,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   /** Rejects a read that makes no sense in the current timeline. Polls go on after a rollback, so that watches and caches can reload. */
   #allowsRead(operation: Operation, request: ReadRequest): boolean {
-    const { rollback, timeline } = this.#settings.cluster;
+    const { rollback, timeline } = this.#cluster;
     if (rollback !== undefined && !request.isPoll)
       this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
     else if ((request.timeline ?? timeline) !== timeline)
@@ -419,12 +541,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   async #dial(): Promise<void> {
-    const { link, attemptTimeoutMs, answerTimeoutMs } = this.#settings;
-    const connection = new ClientConnection<RequestOwner>(this, this.#clock, answerTimeoutMs);
+    const { link, attemptTimeoutMs } = this.#settings;
+    const connection = new ClientConnection<RequestOwner>(this, this.#clock, attemptTimeoutMs);
     const attempt = deadlineSignal(this.#clock, attemptTimeoutMs, this.#closing.signal);
     const address = this.#endpoints.current;
     this.#endpoints.onAttempt();
-    this.#check = new TimelineCheck(this.#settings.cluster);
+    this.#check = new TimelineCheck(this.#cluster);
     this.#isProbing = false;
     try {
       await connection.open(link, address, attempt);
@@ -466,11 +588,19 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#scheduleSending();
   }
 
+  /** Each repetition costs the node a query, and a node that has no room for waiting queries will not have any soon. */
+  #pausePolls(): void {
+    this.#pollPause ??= this.#clock.setTimer(retryDelay(Infinity, this.#settings, true), () => {
+      this.#pollPause = undefined;
+      this.#sendQueued();
+    });
+  }
+
   #wait(isFull = false): void {
     this.#pause?.cancel();
     this.#pause = this.#clock.setTimer(retryDelay(this.#waits, this.#settings, isFull), () => {
       this.#pause = undefined;
-      this.#sendWaiting();
+      this.#sendQueued();
     });
     this.#waits += 1;
   }
@@ -493,6 +623,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       const text = `the change goes on, but has not ended within ${timeoutMs} ms: ${waitingFor}`;
       return this.#fail(operation, "RAFT_TIMEOUT", text);
     }
+    if (operation.waitingId !== undefined)
+      return this.#fail(operation, "RAFT_TIMEOUT", `the query has waited for ${timeoutMs} ms`);
     const who = isForAnyNode(request) ? "any node" : "a leader";
     const text = `no answer from ${who} within ${timeoutMs} ms`;
     // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.
@@ -502,7 +634,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   #unsettled(): Operation[] {
-    return [...(this.#connection?.unanswered ?? []).filter(isUnsettled), ...this.#waiting];
+    const sent = (this.#connection?.unanswered ?? []).filter(isUnsettled);
+    return [...sent, ...this.#queue, ...this.#pollQueue];
   }
 
   /** Closes the session, so that the members need not keep it until it expires. */

@@ -64,7 +64,7 @@ export class WriteRequest {
 export class ReadRequest {
   readonly type: ReadType;
   readonly query: Uint8Array;
-  /** Whether the query is a long poll, which older nodes may not know. */
+  /** Whether the query is expected to wait for a change. */
   readonly isPoll: boolean;
   /** The only timeline in which the query makes sense, if any. */
   readonly timeline: string | undefined;
@@ -91,6 +91,10 @@ export class Operation {
   session: ClientSession | undefined = undefined;
   sequence = 0;
   lastError: RaftError | undefined = undefined;
+  /** Whether the call is a read that waits or has waited for a change. Such calls have a queue and a limit of their own. */
+  isPoll: boolean;
+  /** The id of the request while the node lets it wait. */
+  waitingId: number | undefined = undefined;
   /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
   waitingFor: string | undefined = undefined;
   readonly #resolve: (index: LogIndex, value: unknown) => void;
@@ -112,6 +116,7 @@ export class Operation {
     reject: (error: RaftError) => void,
   ) {
     this.request = request;
+    this.isPoll = request instanceof ReadRequest && request.isPoll;
     this.startedAt = startedAt;
     // Rounded for the error message: there is a fraction if a part of the time has passed before this call.
     this.timeoutMs = Math.ceil(timeoutMs);
@@ -148,6 +153,7 @@ export class Operation {
     this.#inFlight = false;
     this.lastError = error;
     this.waitingFor = undefined;
+    this.waitingId = undefined;
   }
 
   /** Records that the attempt has ended and that its outcome is unknown. */
@@ -156,14 +162,14 @@ export class Operation {
     this.#inFlight = false;
     this.lastError = error;
     this.waitingFor = undefined;
+    this.waitingId = undefined;
   }
 
-  /** Records that the node goes on with the request, and has to be asked again. */
-  pending(waitingFor: string | undefined): void {
-    this.#maybeApplied = true;
-    this.#inFlight = false;
+  /** Records that the node lets the request with this id wait. */
+  waits(id: number): void {
+    this.waitingId = id;
     this.lastError = undefined;
-    this.waitingFor = waitingFor ?? "the members have not agreed yet";
+    if (this.request.type === "members") this.waitingFor = "the members have not agreed yet";
   }
 
   /** Resolves the call. Throws if `value` is not a valid answer. */
@@ -188,8 +194,8 @@ export class Operation {
   }
 }
 
-/** Receives the response to a request: a call, the session when it is opened or closed, or the check of the timeline. */
-export type RequestOwner = Operation | "session" | "check";
+/** Receives the response to a request: a call, the session when it is opened or closed, the check of the timeline, a ping or a cancellation. */
+export type RequestOwner = Operation | "session" | "check" | "ping" | "cancel";
 
 export function isUnsettled(owner: RequestOwner): owner is Operation {
   return owner instanceof Operation && !owner.settled;

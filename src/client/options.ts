@@ -18,7 +18,6 @@ import {
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
-import type { KnownCluster } from "./known-cluster.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 
 /** Options for `RaftClient.connect` and `KvClient.connect`. */
@@ -51,8 +50,9 @@ export interface ClientOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * Time in milliseconds without progress after which the client tries another node. Each step of opening a connection
-   * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. A large request has
-   * one more second per MiB. If your network needs longer for that, increase this time. Default 2000.
+   * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
+   * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
+   * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. Default 2000.
    */
   readonly attemptTimeoutMs?: number | undefined;
   /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. Default 20. */
@@ -62,7 +62,10 @@ export interface ClientOptions {
    * such waits. While a member has no room for the client, waits grow ten times as long. Default 200.
    */
   readonly retryMaxMs?: number | undefined;
-  /** Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. */
+  /**
+   * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, 32,768 queries can
+   * wait for a change.
+   */
   readonly maxPending?: number | undefined;
   /** Maximum number of requests in flight. Sending also pauses while they hold 16 MiB. Default 256. */
   readonly maxInFlight?: number | undefined;
@@ -100,13 +103,6 @@ export type ClientSettings = {
     undefined
   >;
 } & Pick<ClientOptions, "stateMachine">;
-
-/** The settings of one connection to the cluster. */
-export interface DispatcherSettings extends ClientSettings {
-  readonly cluster: KnownCluster;
-  /** Like `attemptTimeoutMs`, for the answers after the connection was opened. */
-  readonly answerTimeoutMs: number;
-}
 
 const rules: Rules<keyof ClientOptions> = {
   endpoints: listOf(

@@ -3,6 +3,9 @@
  * requests (`requests.ts`). Those of the node are MessagePack arrays of the protocol version and a list of responses. A
  * response repeats the id of its request. Responses can arrive in any order.
  *
+ * A request can wait for a change without a time limit. The node then says so, and both sides stop counting it as in flight. It
+ * ends with its response, with a `cancel` or with the connection. A client that hears nothing for a while sends a `ping`.
+ *
  * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
  * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
  * The node also says how far its log has got, at the start and before the responses that show more of it (`timeline-check.ts`).
@@ -33,8 +36,8 @@ export const MAX_COMMAND_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 /** Maximum number of requests or responses in a frame. */
 export const MAX_ITEMS_PER_FRAME = 1024;
 
-/** Time in milliseconds after which a node answers a long poll at the latest, with or without news. */
-export const LONG_POLL_MS = 10_000;
+/** Maximum number of requests of one client that wait for a change. */
+export const MAX_WAITING = 32_768;
 
 /** Maximum number of members whose addresses a node sends to its clients. */
 export const MAX_ADDRESSES = 32;
@@ -80,13 +83,20 @@ export interface TimelineInfo {
   readonly marks: readonly Mark[];
 }
 
+/** The requests that have begun to wait for a change. Their responses come later. */
+export interface WaitingInfo {
+  readonly type: "waiting";
+  readonly ids: readonly number[];
+}
+
 /** An item in a frame of a node. */
-export type NodeItem = ClientResponse | ClusterInfo | TimelineInfo;
+export type NodeItem = ClientResponse | WaitingInfo | ClusterInfo | TimelineInfo;
 
 const DONE = 0;
 const FAILED = 1;
 const CLUSTER = 2;
 const TIMELINE = 3;
+const WAITING = 4;
 
 /**
  * Encodes responses in their order, in as few frames as the limits allow. Each frame is encoded when it is requested.
@@ -155,6 +165,7 @@ function responseToArray(response: NodeItem): readonly unknown[] {
     ];
   if (response.type === "timeline")
     return [TIMELINE, response.index, response.marks.map(({ index, hash }) => [index, hash])];
+  if (response.type === "waiting") return [WAITING, response.ids];
   if (response.type === "done") return [DONE, response.id, response.index, response.value];
   const { code, message, outcome, leader } = response.error;
   return [
@@ -171,6 +182,7 @@ function responseFrom(value: unknown): NodeItem {
   const fields = arrayFrom(value);
   if (fields[0] === CLUSTER) return clusterFrom(fields);
   if (fields[0] === TIMELINE) return timelineFrom(fields);
+  if (fields[0] === WAITING) return { type: "waiting", ids: arrayFrom(fields[1]).map(naturalFrom) };
   const [type, number, third, fourth] = fields;
   const id = naturalFrom(number);
   if (type === DONE && fields.length === 4) {

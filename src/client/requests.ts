@@ -34,6 +34,10 @@ type RequestOf<Command, Query> =
   | { readonly type: ReadType; readonly query: Query }
   /** Return the status of the node. */
   | { readonly type: "status" }
+  /** Answer as soon as the node has applied everything that is committed. This shows that it still takes part in the cluster. */
+  | { readonly type: "ping" }
+  /** End the requests that wait and whose ids are in this list. */
+  | { readonly type: "cancel"; readonly query: Query }
   /** Describe the node for a bug report, as JSON. */
   | { readonly type: "diagnose" }
   /** Change the members or the leader, as `member-requests.ts` describes. */
@@ -58,6 +62,8 @@ const KINDS = {
   "local-read": 3,
   "lease-read": 4,
   members: 5,
+  ping: 6,
+  cancel: 7,
   backup: 16,
   diagnose: 17,
 } as const;
@@ -146,8 +152,10 @@ export function bodyBytes(body: RequestBody): number {
     case "lease-read":
     case "local-read":
     case "members":
+    case "cancel":
       return body.query.length;
     case "status":
+    case "ping":
     case "diagnose":
       return 0;
     case "backup":
@@ -161,6 +169,8 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
   if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body) };
   if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body) };
   if (kind === KINDS.members) return { type: "members", id, query: queryIn(body) };
+  if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };
+  if (kind === KINDS.ping && body.length === 0) return { type: "ping", id };
   if (kind === KINDS.status && body.length === 0) return { type: "status", id };
   if (kind === KINDS.diagnose && body.length === 0) return { type: "diagnose", id };
   if (kind === KINDS.backup && body.length === PART_BYTES)

@@ -1,7 +1,6 @@
 /** The reaction of a client to the error of a node. */
 
 import type { RaftErrorCode } from "../errors.ts";
-import { ReadRequest } from "./operation.ts";
 import type { OperationRequest } from "./operation.ts";
 import type { ClientSettings } from "./options.ts";
 
@@ -38,9 +37,6 @@ const MEMBERS_ADVICE: typeof ADVICE = {
   RAFT_HANDSHAKE_REFUSED: "give up",
 };
 
-/** An older node does not know the query of a long poll, but another node may. */
-const POLL_ADVICE: typeof ADVICE = { RAFT_INVALID_COMMAND: "move on" };
-
 /**
  * Factor by which waits may grow longer while a member has no room for the client. Each attempt costs the member a handshake, and a few
  * hundred refused clients would leave it no time for others.
@@ -49,12 +45,8 @@ const FULL_FACTOR = 10;
 
 /** Returns how to react to an error with this code. Opening a session has no `request`. */
 export function adviceOn(code: RaftErrorCode, request: OperationRequest | undefined): Advice {
-  return specialAdvice(request)[code] ?? ADVICE[code] ?? "move on";
-}
-
-function specialAdvice(request: OperationRequest | undefined): typeof ADVICE {
-  if (request?.type === "members") return MEMBERS_ADVICE;
-  return request instanceof ReadRequest && request.isPoll ? POLL_ADVICE : {};
+  const special = request?.type === "members" ? MEMBERS_ADVICE[code] : undefined;
+  return special ?? ADVICE[code] ?? "move on";
 }
 
 /**

@@ -8,6 +8,8 @@
  * Results that arrive in the meantime can be much larger than the second limit, so they are only encoded when the
  * client has read earlier ones. The connection is closed only if the client goes on sending requests until very many
  * refusals are waiting.
+ *
+ * Requests that wait for a change do not count as unanswered, and have a limit of their own.
  */
 
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
@@ -18,14 +20,15 @@ import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/completion-handler.ts";
 import { anyFunction, checkOptions, hasMethods, integer } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { arrayFrom, naturalFrom } from "../util/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
-import { statusToArray } from "./status.ts";
-import { MemberCalls } from "./member-calls.ts";
+import { membersToArray, statusToArray } from "./status.ts";
+import { runMemberRequest } from "./member-calls.ts";
 import type { MemberHost } from "./member-calls.ts";
-import { memberAnswerToArray, memberRequestFrom } from "./member-requests.ts";
+import { memberRequestFrom } from "./member-requests.ts";
 import { PatientCommands } from "./patient-commands.ts";
-import { encodeResponses, LONG_POLL_MS } from "./protocol.ts";
+import { encodeResponses, MAX_WAITING } from "./protocol.ts";
 import type { ClientResponse, ClusterInfo, NodeItem } from "./protocol.ts";
 import { decodeRequests } from "./requests.ts";
 import type { ClientRequest, ReadType } from "./requests.ts";
@@ -37,14 +40,15 @@ import type { Traffic } from "./traffic.ts";
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
   /** Proposes a session command. The bytes are not copied, so they must not be changed afterwards. */
   submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
-  /** Requests the answer to a query. A poll may wait for a change, and must not block other reads. */
+  /** Requests the answer to a query. */
   submitRead(
     query: Query,
     handler: CompletionHandler<Answer>,
     requestId: number,
     consistency: "linearizable" | "lease" | "local",
-    isPoll: boolean,
   ): void;
+  /** Completes when the node has applied everything that is committed. */
+  submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void;
   /** Calls the listener when the members have changed. */
   on(event: "members", listener: () => void): unknown;
   /** Captures the state for a backup. */
@@ -58,11 +62,6 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly clock: Clock;
   /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
   readonly parseQuery: (value: unknown) => Query;
-  /**
-   * Whether the query is a read. Queries that wait for a change are not: the status of the node does not count them, and they take no
-   * places of reads. Default: all are reads.
-   */
-  readonly isRead?: ((query: Query) => boolean) | undefined;
   /**
    * Converts the result of a command to plain data for the client. If it throws, the client receives `RAFT_INTERNAL` with an
    * unknown outcome. If the returned value cannot be encoded, the connection is closed.
@@ -81,7 +80,6 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
 const rules: Rules<keyof ClientServerOptions<unknown>> = {
   clock: hasMethods(...clockMethods),
   parseQuery: anyFunction,
-  isRead: anyFunction,
   toPlain: anyFunction,
   answerToPlain: anyFunction,
   canWait: anyFunction,
@@ -105,10 +103,20 @@ const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
 const CLOSE_FACTOR = 8;
 
 /**
- * Time in milliseconds after which a client learns that the node has too many polls. Clients repeat a refused poll almost at once, and
- * would otherwise send thousands of polls per second.
+ * A client learns that requests wait with the next response, after this time, or as soon as there are this many. A wait that ends
+ * sooner costs no additional frame.
  */
-const POLL_REFUSAL_MS = LONG_POLL_MS / 2;
+const REPORT_WAITING_AFTER_MS = 10;
+const REPORT_WAITING_AT = 32;
+
+/**
+ * Maximum number of waiting requests of all clients together. Beyond it, each client may still have a few, so that greedy clients
+ * cannot keep the others from waiting.
+ */
+const MAX_WAITING_OF_ALL = 65_536;
+const WAITING_ALWAYS_ALLOWED = 64;
+
+const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
 
 /** State that all client connections of a host share. */
 interface SharedState {
@@ -117,6 +125,8 @@ interface SharedState {
   readonly writes: TrafficMeter;
   readonly reads: TrafficMeter;
   readonly patient: PatientCommands;
+  /** Number of requests that wait for a change. */
+  waiting: number;
 }
 
 const sharedStates = new WeakMap<object, SharedState>();
@@ -137,37 +147,37 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #host: ClientHost<Query, Result, Answer>;
   readonly #connection: Connection;
   readonly #options: ClientServerOptions<Query, Result, Answer>;
-  /** Handles the answers to queries that do not count as reads. */
-  readonly #others: CompletionHandler<Answer> = {
-    completed: (requestId, index, answer) => {
-      this.#outstanding -= 1;
-      this.#respond(this.#done(requestId, index, answer, this.#options.answerToPlain));
-    },
-    failed: (requestId, error) => {
-      if (error.code === "RAFT_OVERLOADED") this.#refusePoll(requestId, error);
-      else this.#fail(requestId, error);
-    },
-  };
   /** Handles the answers to reads. The connection itself handles the results of commands. */
   readonly #reads: CompletionHandler<Answer> = {
-    completed: (requestId, index, answer) => {
-      this.#shared.reads.onAnswer();
-      this.#others.completed(requestId, index, answer);
+    completed: (id, index, answer) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onAnswer();
+      this.#answer(this.#done(id, index, answer, this.#options.answerToPlain));
     },
-    failed: (requestId, error) => {
+    failed: (id, error) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
+      this.#fail(id, error);
+    },
+    waiting: (id, cancel) => {
       this.#shared.reads.onFailure();
-      this.#fail(requestId, error);
+      this.#onWaiting(id, cancel);
     },
   };
+  readonly #pings: CompletionHandler<unknown> = {
+    completed: (id, index) => this.#answer({ type: "done", id, index, value: null }),
+    failed: (id, error) => this.#fail(id, error),
+  };
   readonly #maxOutstanding: number;
-  readonly #memberCalls: MemberCalls;
   readonly #shared: SharedState;
   readonly #backup: BackupSender;
-  /** Number of requests that the node has not answered. */
+  /** Number of requests that the node has not answered, except those that wait. */
   #outstanding = 0;
-  /** Polls that the node has refused, and the timer for their responses. */
-  #refusedPolls: number[] = [];
-  #refusalTimer: Timer | undefined;
+  /** The requests that wait for a change, each with the function that ends it. */
+  readonly #waiting = new Map<number, (error: RaftError) => void>();
+  /** Those of which the client does not know yet that they wait, and the timer for telling it. */
+  #unreported: number[] = [];
+  #reportTimer: Timer | undefined;
+  /** The highest number of requests that have waited at once. So many responses can come at once. */
+  #maxWaited = 0;
   /** Responses that no frame contains yet. */
   #responses: NodeItem[] = [];
   /** Highest log index of a result or an answer. */
@@ -191,7 +201,6 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#connection = connection;
     this.#options = options;
     this.#maxOutstanding = options.maxOutstanding ?? 1024;
-    this.#memberCalls = new MemberCalls(host, options.clock);
     this.#shared = sharedStateOf(host, options.clock);
     this.#shared.connections.add(this);
     this.#backup = new BackupSender(() => host.capture(), options.clock);
@@ -216,9 +225,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   onClose(): void {
     this.#closed = true;
     this.#shared.connections.delete(this);
-    this.#memberCalls.close();
+    for (const cancel of this.#waiting.values()) cancel(CANCELLED);
     this.#backup.end();
-    this.#refusalTimer?.cancel();
+    this.#reportTimer?.cancel();
     this.#responses = [];
     this.#frames = encodeResponses([]);
   }
@@ -229,8 +238,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   completed(requestId: number, index: LogIndex, value: Result): void {
     this.#shared.writes.onAnswer();
-    this.#outstanding -= 1;
-    this.#respond(this.#done(requestId, index, value, this.#options.toPlain));
+    this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
   }
 
   failed(requestId: number, error: RaftError): void {
@@ -238,19 +246,32 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#fail(requestId, error);
   }
 
-  #refusePoll(id: number, error: RaftError): void {
-    this.#refusedPolls.push(id);
-    this.#refusalTimer ??= this.#options.clock.setTimer(POLL_REFUSAL_MS, () => {
-      this.#refusalTimer = undefined;
-      const refused = this.#refusedPolls;
-      this.#refusedPolls = [];
-      for (const poll of refused) this.#fail(poll, error);
+  #onWaiting(id: number, cancel: (error: RaftError) => void): void {
+    this.#outstanding -= 1;
+    this.#waiting.set(id, cancel);
+    this.#shared.waiting += 1;
+    if (this.#closed) return cancel(CANCELLED);
+    const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : MAX_WAITING;
+    if (this.#waiting.size > max)
+      return cancel(rejection("RAFT_OVERLOADED", "too many queries are waiting on this member"));
+    this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
+    this.#unreported.push(id);
+    if (this.#unreported.length >= REPORT_WAITING_AT) return this.#flushSoon();
+    this.#reportTimer ??= this.#options.clock.setTimer(REPORT_WAITING_AFTER_MS, () => {
+      this.#reportTimer = undefined;
+      this.#flushSoon();
     });
   }
 
   #fail(id: number, error: RaftError): void {
-    this.#outstanding -= 1;
-    this.#respond({ type: "failed", id, error });
+    this.#answer({ type: "failed", id, error });
+  }
+
+  /** Responds to a request that the node has accepted. */
+  #answer(response: ClientResponse): void {
+    if (this.#waiting.size > 0 && this.#waiting.delete(response.id)) this.#shared.waiting -= 1;
+    else this.#outstanding -= 1;
+    this.#respond(response);
   }
 
   /**
@@ -277,6 +298,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   }
 
   #accept(request: ClientRequest): void {
+    if (request.type === "cancel") return this.#cancel(request.id, request.query);
     const refusal = this.#refusal();
     if (refusal !== undefined) {
       this.#respond({ type: "failed", id: request.id, error: refusal });
@@ -298,6 +320,10 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
         return;
       }
+      case "ping":
+        this.#outstanding += 1;
+        this.#host.submitBarrier(this.#pings, request.id);
+        return;
       case "diagnose": {
         const value = JSON.stringify(this.#host.diagnostics());
         this.#respond({ type: "done", id: request.id, index: 0, value });
@@ -331,14 +357,19 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#host.submitEncoded(command, this, id);
   }
 
+  #cancel(id: number, ids: unknown): void {
+    for (const each of arrayFrom(ids)) this.#waiting.get(naturalFrom(each))?.(CANCELLED);
+    this.#respond({ type: "done", id, index: 0, value: null });
+  }
+
   #changeMembers(id: number, query: unknown): void {
-    const { call, request } = memberRequestFrom(query);
+    const request = memberRequestFrom(query);
+    const controller = new AbortController();
     this.#outstanding += 1;
-    this.#memberCalls.answer(call, request).then(
-      ({ index, answer }) => {
-        this.#outstanding -= 1;
-        this.#respond({ type: "done", id, index, value: memberAnswerToArray(answer) });
-      },
+    this.#onWaiting(id, (error) => controller.abort(error));
+    runMemberRequest(this.#host, request, controller.signal).then(
+      ({ index, members }) =>
+        this.#answer({ type: "done", id, index, value: membersToArray(members) }),
       (error: RaftError) => this.#fail(id, error),
     );
   }
@@ -353,21 +384,15 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
       return;
     }
     this.#outstanding += 1;
-    const isRead = this.#options.isRead?.(query) ?? true;
-    if (isRead) this.#shared.reads.onRequest();
-    const handler = isRead ? this.#reads : this.#others;
-    this.#host.submitRead(query, handler, id, CONSISTENCY[type], !isRead);
+    this.#shared.reads.onRequest();
+    this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
   }
 
   #sendBackup(id: number, part: number): void {
     this.#outstanding += 1;
-    const respond = (response: ClientResponse): void => {
-      this.#outstanding -= 1;
-      this.#respond(response);
-    };
     this.#backup.part(part).then(
-      ({ index, value }) => respond({ type: "done", id, index, value }),
-      (error: unknown) => respond({ type: "failed", id, error: failureOf(error) }),
+      ({ index, value }) => this.#answer({ type: "done", id, index, value }),
+      (error: unknown) => this.#fail(id, failureOf(error)),
     );
   }
 
@@ -387,11 +412,13 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   #respond(response: ClientResponse | ClusterInfo): void {
     if (this.#closed) return;
     this.#responses.push(response);
-    if (this.#isBehind) {
-      if (this.#responses.length > CLOSE_FACTOR * this.#maxOutstanding) this.#connection.close();
-      return;
-    }
-    if (this.#flushing) return;
+    if (!this.#isBehind) return this.#flushSoon();
+    if (this.#responses.length > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited)
+      this.#connection.close();
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing || this.#isBehind) return;
     this.#flushing = true;
     this.#options.clock.soon(() => this.#flush());
   }
@@ -419,6 +446,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   #nextFrame(): Uint8Array | undefined {
     const next = this.#frames.next();
     if (next.done !== true) return next.value;
+    if (this.#unreported.length > 0) this.#reportWaiting();
     if (this.#responses.length === 0) return undefined;
     this.#reportTimeline();
     this.#frames = encodeResponses(this.#responses);
@@ -426,7 +454,13 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     return this.#nextFrame();
   }
 
-  /** Puts the progress of the log before the waiting responses. The answer to a long poll can show more than its index says. */
+  #reportWaiting(): void {
+    const ids = this.#unreported.filter((id) => this.#waiting.has(id));
+    this.#unreported = [];
+    if (ids.length > 0) this.#responses.push({ type: "waiting", ids });
+  }
+
+  /** Puts the progress of the log before the responses. An asynchronous query can show more than its index says. */
   #reportTimeline(): void {
     const { timeline } = this.#options;
     if (timeline === undefined) return;
@@ -443,7 +477,7 @@ function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): Sha
   if (known !== undefined) return known;
   const connections: SharedState["connections"] = new Set();
   const [writes, reads] = [new TrafficMeter(clock), new TrafficMeter(clock)];
-  const state = { connections, writes, reads, patient: new PatientCommands(clock) };
+  const state = { connections, writes, reads, patient: new PatientCommands(clock), waiting: 0 };
   sharedStates.set(host, state);
   host.on("members", () => {
     for (const connection of connections) connection.sendCluster();

@@ -16,6 +16,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
+import type { Wait } from "../interfaces/waiting.ts";
 import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type {
   AppliedCommand,
@@ -218,7 +219,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return "payload" in command ? whenDiskIsFull(this.#machine, command.payload) : "accept";
   }
 
-  query(query: Query, index?: LogIndex): Answer | Promise<Answer> {
+  query(query: Query, index?: LogIndex): Answer | Wait | Promise<Answer | Wait> {
     return this.#machine.query(query, index);
   }
 

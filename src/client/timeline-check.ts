@@ -60,7 +60,6 @@ export class TimelineCheck {
     if (this.#timeline === undefined) {
       const verdict = this.#compareWith(expected);
       if (verdict === "behind" && !isCurrent) return;
-      // The other connection of the client may have noticed it already.
       if (verdict !== "same" && expected.timeline === this.#cluster.timeline)
         this.#cluster.onOtherTimeline(verdict !== "unknown");
       this.#timeline = this.#cluster.timeline;

@@ -10,7 +10,7 @@ export interface Traffic {
   readonly writes: number;
   /** Total duration of all writes in milliseconds. */
   readonly writeMs: number;
-  /** Queries that wait for a change, such as those of watches, are not counted. */
+  /** Queries that have waited for a change, such as most of those of watches, are not counted. */
   readonly reads: number;
   readonly readMs: number;
 }

@@ -89,8 +89,6 @@ interface ClientFormat<Result, Query, Answer> {
   readonly results: ResultCodec<Result>;
   /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
   readonly parseQuery: (value: unknown) => Query;
-  /** Whether a query is a read, and does not wait for a change. Default: all are reads. */
-  readonly isRead?: (query: Query) => boolean;
   readonly answerToPlain: (answer: Answer) => unknown;
   /** Returns whether an encoded session command can wait for a short time, to be written together with others. By default, none can. */
   readonly canWait?: (command: Uint8Array) => boolean;
@@ -100,13 +98,13 @@ interface ClientFormat<Result, Query, Answer> {
 export function serving<Result, Query, Answer>(
   stateMachine: StateMachine<Result, Query, Answer>,
   { clock = systemClock, maxOutstanding, ...sessions }: WithClientsOptions,
-  { results, parseQuery, isRead, answerToPlain, canWait }: ClientFormat<Result, Query, Answer>,
+  { results, parseQuery, answerToPlain, canWait }: ClientFormat<Result, Query, Answer>,
 ): MachineWithClients<Result, Query, Answer> {
   const resultToPlain = (result: Result): unknown => results.toPlain(result);
   const toPlain = (result: SessionResult<Result>): unknown =>
     sessionResultToArray(result, resultToPlain);
   const timeline = new Timeline();
-  const formats = { parseQuery, isRead, toPlain, answerToPlain };
+  const formats = { parseQuery, toPlain, answerToPlain };
   const server = { ...formats, clock, canWait, maxOutstanding, timeline };
   const machine = withSessions(stateMachine, { ...sessions, results }, timeline);
   return {

@@ -2,6 +2,7 @@
 
 import { rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
+import type { Wait } from "./waiting.ts";
 
 export interface JsonStateOptions<State extends object, Command, Result, Query, Answer> {
   /** The name of the state machine, see `StateMachine.name`. */
@@ -17,7 +18,7 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
    */
   readonly apply: (state: State, command: Command, entry: AppliedCommand) => Result;
   /** Answers a query without changing the state. By default the answer is a copy of the whole state. */
-  readonly query?: ((state: State, query: Query) => Answer) | undefined;
+  readonly query?: ((state: State, query: Query) => Answer | Wait) | undefined;
 }
 
 /**

@@ -1,6 +1,7 @@
 /** The state machine that you write, and its commands. */
 
 import type { LogIndex } from "../core/types.ts";
+import type { Wait } from "./waiting.ts";
 
 /** A committed command. */
 export interface AppliedCommand {
@@ -41,10 +42,12 @@ export interface StateMachine<Result = unknown, Query = unknown, Answer = unknow
    *
    * The node always passes `index`: the state contains exactly the commands up to this log index.
    *
+   * A query that has no answer yet can return a `Wait` of `Topics`. It is repeated when its topic is notified.
+   *
    * An exception rejects only this read. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
    * stops, because its other answers could be wrong, too.
    */
-  query(query: Query, index?: LogIndex): Answer | Promise<Answer>;
+  query(query: Query, index?: LogIndex): Answer | Wait | Promise<Answer | Wait>;
   /**
    * Returns the state at the moment of the call, in chunks of any size. Later commands are applied while the chunks are read.
    * The node requests the first chunk before it applies anything else, so a generator must capture the whole state before its

@@ -17,6 +17,8 @@ export class Call<Value> implements CompletionHandler<Value> {
   /** Whether the signal had aborted before the call. Then the call must not start. */
   readonly isAborted: boolean;
   readonly #stopListening: (() => void) | undefined;
+  #cancelWait: ((error: RaftError) => void) | undefined;
+  #abortError: RaftError | undefined;
   #resolve: (result: IndexedValue<Value>) => void = () => undefined;
   #reject: (error: RaftError) => void = () => undefined;
 
@@ -30,7 +32,9 @@ export class Call<Value> implements CompletionHandler<Value> {
     if (signal === undefined) return;
     const abort = (outcome: "rejected" | "unknown"): void => {
       const options = { outcome, cause: signal.reason as unknown };
-      this.failed(0, new RaftError("RAFT_ABORTED", "the caller has given up", options));
+      this.#abortError = new RaftError("RAFT_ABORTED", "the caller has given up", options);
+      this.failed(0, this.#abortError);
+      this.#cancelWait?.(this.#abortError);
     };
     if (this.isAborted) abort("rejected");
     else this.#stopListening = onAbort(signal, () => abort(withdraw() ? "rejected" : "unknown"));
@@ -44,6 +48,11 @@ export class Call<Value> implements CompletionHandler<Value> {
   failed(_requestId: number, error: RaftError): void {
     this.#stopListening?.();
     this.#reject(error);
+  }
+
+  waiting(_requestId: number, cancel: (error: RaftError) => void): void {
+    if (this.#abortError === undefined) this.#cancelWait = cancel;
+    else cancel(this.#abortError);
   }
 }
 

@@ -105,7 +105,11 @@ export class Driver<Result, Query, Answer> {
     });
     this.proposals = new Proposals(limits);
     this.#captures = new Captures(stateMachine);
-    this.#reads = new Reads(this.#captures, limits.maxReads, hooks.onFailure);
+    this.#reads = new Reads(this.#captures, limits.maxReads, {
+      onDamage: hooks.onFailure,
+      // The reads are answered after each `apply` anyway.
+      onWake: () => void (this.#applying || this.#wantTurn()),
+    });
     const context: NodeContext = {
       ...settings,
       space: this.space,
@@ -407,6 +411,7 @@ export class Driver<Result, Query, Answer> {
   #onApplied(result: ApplyResult<Result>): void {
     if (result.type === "restored") {
       this.#snapshots.onRestored(result.index, result.time);
+      this.#reads.onRestored();
       return this.proposals.onRestored(this.#applier.index);
     }
     this.#snapshots.onApplied(result.entries, this.#applier.index, this.raft.state);

@@ -37,6 +37,7 @@ import { Membership } from "./membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
+import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
 import { Removal, removedError } from "./removal.ts";
 import { statusOf } from "./status.ts";
@@ -189,7 +190,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
    * Passes a query to the state machine of this member and resolves with its answer. Every member answers: one that does not
    * lead first asks the leader how current its state must be. Rejects with `RAFT_NOT_LEADER` if no leader confirms the read,
    * for example during an election, `RAFT_QUERY_FAILED` if `query` throws, `RAFT_OVERLOADED`, `RAFT_ABORTED`, `RAFT_STOPPED`,
-   * or with the code of the error that stops the node.
+   * or with the code of the error that stops the node. A query that waits for a change lasts until `signal` aborts.
    */
   read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answered<Answer>> {
     const [query, options = {}] = asked as [query: Query, options?: ReadOptions];
@@ -202,21 +203,25 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   }
 
   /**
-   * Like `read`, but passes the answer to `handler`. A query that may wait for a change is a poll (`isPoll`), and does not count towards
-   * `limits.maxReads`: there can be 65,536 polls. Throws `RAFT_INVALID_OPTION` if the handler is invalid.
+   * Like `read`, but passes the answer to `handler`. Throws `RAFT_INVALID_OPTION` if the handler is invalid.
    */
   submitRead(
     query: Query,
     handler: CompletionHandler<Answer>,
     requestId: number,
     consistency: Consistency = "linearizable",
-    isPoll: boolean = false,
   ): void {
     checkHandler(handler);
-    const read = { query, handler, requestId, isPoll };
+    const read = { query, handler, requestId };
     if (CONSISTENCIES.includes(consistency)) return this.#driver.submitRead(read, consistency);
     const problem = readRules.consistency("consistency", consistency).join();
     return handler.failed(requestId, rejection("RAFT_INVALID_OPTION", problem));
+  }
+
+  /** Like `submitRead` with a lease, but without a query: completes when this member has applied everything that is committed. */
+  submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void {
+    checkHandler(handler);
+    this.#driver.submitRead({ query: NO_QUERY, handler, requestId }, "lease");
   }
 
   /**

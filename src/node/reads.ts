@@ -2,6 +2,8 @@
  * Reads from the call to the answer. A linearizable read (thesis 6.4) waits for the next turn, then until a majority has
  * confirmed the leader, then until the confirmed index is applied. A lease read needs no confirmation while the leader
  * holds a lease. A local read only waits until no `apply` is running. After that the state machine is asked.
+ *
+ * If it returns a `Wait`, it is asked again when it wakes the query. The read needs no second confirmation: the state only gets newer.
  */
 
 import type { Input, ReadOutcome } from "../core/ready.ts";
@@ -11,6 +13,7 @@ import type { RaftError } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/completion-handler.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
+import { Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
@@ -18,8 +21,8 @@ import { refusalError } from "./proposals.ts";
 /** The kinds of reads, which `ReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";
 
-/** Maximum number of polls without an answer. Each takes up about a kilobyte, and most wait for ten seconds. */
-export const MAX_POLLS = 65_536;
+/** Maximum number of queries that wait for a change. Clients may use only half of them. */
+const MAX_WAITING = 262_144;
 
 /** Takes the place of a query: the read only waits until the state machine is current. Its answer is `undefined`. */
 export const NO_QUERY: unique symbol = Symbol("no query");
@@ -28,8 +31,6 @@ export interface Read<Query, Answer> {
   readonly query: Query | typeof NO_QUERY;
   readonly handler: CompletionHandler<Answer>;
   readonly requestId: number;
-  /** Whether the query may wait for a change. Such polls have a limit of their own, so that they never block other reads. */
-  readonly isPoll?: boolean;
 }
 
 interface ConfirmedReads<Query, Answer> {
@@ -37,10 +38,17 @@ interface ConfirmedReads<Query, Answer> {
   readonly reads: readonly Read<Query, Answer>[];
 }
 
+interface ReadHooks {
+  /** Called if a query finds out that the state is damaged. The node must stop then. */
+  readonly onDamage: (error: RaftError) => void;
+  /** Called when a query was woken. `answer` must then be called soon. */
+  readonly onWake: () => void;
+}
+
 export class Reads<Query, Answer> {
   readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
-  readonly #onDamage: (error: RaftError) => void;
+  readonly #hooks: ReadHooks;
   /** Reads that wait for the next turn, or for the state machine if they are local. */
   readonly #queues: Record<Consistency, Read<Query, Answer>[]> = {
     linearizable: [],
@@ -53,37 +61,34 @@ export class Reads<Query, Answer> {
   #confirmed: ConfirmedReads<Query, Answer>[] = [];
   /** Queries whose promise is pending. */
   readonly #running = new Set<Read<Query, Answer>>();
-  /** Number of reads without an answer, except polls. */
+  /** Number of reads without an answer, except those that wait or have waited for a change. */
   #size = 0;
-  /** Number of polls without an answer. */
-  #polls = 0;
+  /** Those other reads, each with its last `Wait`. */
+  readonly #waiting = new Map<Read<Query, Answer>, Wait>();
+  #woken: { readonly read: Read<Query, Answer>; readonly answer: (() => unknown) | undefined }[] =
+    [];
 
-  /** `onDamage` is called if a query finds out that the state is damaged. The node must stop then. */
   constructor(
     machine: Pick<StateMachine<unknown, Query, Answer>, "query">,
     maxReads: number,
-    onDamage: (error: RaftError) => void,
+    hooks: ReadHooks,
   ) {
     this.#machine = machine;
     this.#maxReads = maxReads;
-    this.#onDamage = onDamage;
+    this.#hooks = hooks;
   }
 
   /** Queues a read. Returns the reason if it was refused. */
   add(read: Read<Query, Answer>, consistency: Consistency): RaftError | undefined {
-    const isPoll = read.isPoll === true;
-    const size = isPoll ? this.#polls : this.#size;
-    if (size >= (isPoll ? MAX_POLLS : this.#maxReads)) {
-      const what = isPoll ? "polls" : "reads";
-      return rejection("RAFT_OVERLOADED", `${size} ${what} are waiting already`);
-    }
+    if (this.#size >= this.#maxReads)
+      return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.addAnyway(read, consistency);
     return undefined;
   }
 
   /** Queues a read of the node itself, however many are waiting. */
   addAnyway(read: Read<Query, Answer>, consistency: Consistency): void {
-    this.#count(read, 1);
+    this.#size += 1;
     this.#queues[consistency].push(read);
   }
 
@@ -116,6 +121,16 @@ export class Reads<Query, Answer> {
       for (const { reads } of ready) for (const read of reads) this.#ask(read, lastApplied);
     }
     for (const read of this.#takeQueue("local")) this.#ask(read, lastApplied);
+    if (this.#woken.length === 0) return;
+    for (const { read, answer } of this.#woken.splice(0))
+      if (this.#waiting.has(read)) this.#ask(read, lastApplied, answer);
+  }
+
+  /** Repeats all queries that wait, because the state machine has restored another state. */
+  onRestored(): void {
+    for (const wait of this.#waiting.values()) wait.cancel();
+    const idle = [...this.#waiting.keys()].filter((read) => !this.#running.has(read));
+    this.#woken = idle.map((read) => ({ read, answer: undefined }));
   }
 
   /** Ends all reads. Later answers of running queries are ignored. */
@@ -127,7 +142,7 @@ export class Reads<Query, Answer> {
       ...this.#unconfirmed.values(),
       ...confirmed,
       this.#takeQueue("local"),
-      [...this.#running],
+      [...new Set([...this.#running, ...this.#waiting.keys()])],
     ];
     this.#unconfirmed.clear();
     this.#confirmed = [];
@@ -141,34 +156,39 @@ export class Reads<Query, Answer> {
     return reads;
   }
 
-  #count({ isPoll = false }: Read<Query, Answer>, by: 1 | -1): void {
-    if (isPoll) this.#polls += by;
-    else this.#size += by;
+  /** Releases the place of a read that has ended. */
+  #remove(read: Read<Query, Answer>): void {
+    const wait = this.#waiting.size === 0 ? undefined : this.#waiting.get(read);
+    if (wait === undefined) {
+      this.#size -= 1;
+      return;
+    }
+    this.#waiting.delete(read);
+    this.#running.delete(read);
+    wait.cancel();
   }
 
   #fail(reads: readonly Read<Query, Answer>[], error: RaftError): void {
-    for (const read of reads) this.#count(read, -1);
+    for (const read of reads) this.#remove(read);
     for (const { handler, requestId } of reads) handler.failed(requestId, error);
   }
 
-  #ask(read: Read<Query, Answer>, index: LogIndex): void {
-    const { query, handler, requestId } = read;
-    let answer: Answer | Promise<Answer>;
+  /** Asks the state machine, or calls the function with which it has woken the query. */
+  #ask(read: Read<Query, Answer>, index: LogIndex, answer?: () => unknown): void {
+    const { query } = read;
+    let result: unknown;
     try {
-      answer = query === NO_QUERY ? (undefined as Answer) : this.#machine.query(query, index);
+      if (answer !== undefined) result = answer();
+      else if (query !== NO_QUERY) result = this.#machine.query(query, index);
     } catch (cause) {
       return this.#onQueryFailed(read, cause);
     }
-    if (!isPromise(answer)) {
-      this.#count(read, -1);
-      return handler.completed(requestId, index, answer);
-    }
+    if (!isPromise(result)) return this.#onResult(read, index, result);
     this.#running.add(read);
-    answer.then(
-      (value: Answer) => {
-        if (!this.#running.delete(read)) return;
-        this.#count(read, -1);
-        handler.completed(requestId, index, value);
+    result.then(
+      (value: unknown) => {
+        if (this.#running.delete(read)) this.#onResult(read, index, value);
+        else if (value instanceof Wait) value.cancel();
       },
       (cause: unknown) => {
         if (this.#running.delete(read)) this.#onQueryFailed(read, cause);
@@ -176,12 +196,33 @@ export class Reads<Query, Answer> {
     );
   }
 
+  #onResult(read: Read<Query, Answer>, index: LogIndex, result: unknown): void {
+    const { handler, requestId } = read;
+    if (!(result instanceof Wait)) {
+      this.#remove(read);
+      return handler.completed(requestId, index, result as Answer);
+    }
+    const isFirst = !this.#waiting.has(read);
+    this.#waiting.set(read, result);
+    result.listen((answer) => {
+      this.#woken.push({ read, answer });
+      this.#hooks.onWake();
+    });
+    if (!isFirst) return;
+    this.#size -= 1;
+    const cancel = (error: RaftError): void => {
+      if (this.#waiting.has(read)) this.#fail([read], error);
+    };
+    if (this.#waiting.size <= MAX_WAITING) handler.waiting?.(requestId, cancel);
+    else cancel(rejection("RAFT_OVERLOADED", `${MAX_WAITING} queries are waiting already`));
+  }
+
   #onQueryFailed(read: Read<Query, Answer>, cause: unknown): void {
     if (!isRaftError(cause, "RAFT_CORRUPT")) return this.#fail([read], queryError(cause));
     // Not `RAFT_QUERY_FAILED`, so that clients ask another member.
     const error = applyError("the state of this member is damaged", cause);
     this.#fail([read], rejection(error.code, error.message, { cause }));
-    this.#onDamage(error);
+    this.#hooks.onDamage(error);
   }
 }
 

@@ -8,6 +8,7 @@
  */
 
 import assert from "node:assert/strict";
+import { Wait } from "../interfaces/waiting.ts";
 import { isDeepStrictEqual } from "node:util";
 import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
 import { casesOf } from "./conformance.ts";
@@ -222,7 +223,11 @@ export class History {
 
   async answersOf(machine: StateMachine): Promise<readonly unknown[]> {
     const answers: unknown[] = [];
-    for (const query of this.#fixture.queries(this.#seed)) answers.push(await machine.query(query));
+    for (const query of this.#fixture.queries(this.#seed)) {
+      const answer = await machine.query(query);
+      if (answer instanceof Wait) answer.cancel();
+      answers.push(answer instanceof Wait ? "the query waits" : answer);
+    }
     return answers;
   }
 

@@ -104,6 +104,7 @@ async function answering(
   const host: ClientHost<KvQuery> = {
     submitEncoded: () => undefined,
     submitRead: () => undefined,
+    submitBarrier: () => undefined,
     status: () => full,
     changeMembers: never,
     cancelMemberChange: never,

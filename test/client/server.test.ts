@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { RaftError, rejection } from "../../src/errors.ts";
+import { RaftError } from "../../src/errors.ts";
 import { encodeCommand } from "../../src/kv/command-codec.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import { serveClient } from "../../src/client/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../src/client/server.ts";
-import { decodeResponses } from "../../src/client/protocol.ts";
+import { MAX_WAITING, decodeResponses } from "../../src/client/protocol.ts";
 import type { MembersChanged } from "../../src/interfaces/members.ts";
 import type { ClientResponse } from "../../src/client/protocol.ts";
 import { statusFrom } from "../../src/client/status.ts";
@@ -59,6 +59,7 @@ class World {
         this.reads.push(query);
         this.readHandlers.push(handler);
       },
+      submitBarrier: (handler, id) => handler.completed(id, 7, undefined),
       status: () => this.status,
       changeMembers: (change, { signal }) => this.change(change, signal),
       cancelMemberChange: ({ signal }) => this.change("cancel", signal),
@@ -163,9 +164,10 @@ test("a request of a kind that the node does not know is refused, and others are
 });
 
 test("the status counts the writes and reads that were answered, with their durations", async () => {
-  const world = new World({ isRead: (query) => query === "key" });
+  const world = new World();
   world.receive(propose(1), propose(2), { type: "read", id: 3, query: "key" });
   world.receive({ type: "read", id: 4, query: "wait for a change" });
+  world.readHandlers[1]?.waiting?.(4, () => undefined);
   const [first, second] = world.submitted;
   await world.clock.advance(10);
   first?.handler.completed(1, 11, "one");
@@ -182,21 +184,18 @@ test("the status counts the writes and reads that were answered, with their dura
   expect(status?.type === "done" && statusFrom(status.value).traffic).toEqual(traffic);
 });
 
-test("the refusal of a poll is sent after five seconds, because the client repeats it at once", async () => {
-  const world = new World({ isRead: (query) => query === "key" });
-  world.receive({ type: "read", id: 1, query: "key" });
-  world.receive({ type: "read", id: 2, query: "wait" }, { type: "read", id: 3, query: "wait" });
-  const overloaded = rejection("RAFT_OVERLOADED", "too many");
-  for (const [at, handler] of world.readHandlers.entries()) handler.failed(at + 1, overloaded);
+test("a client with 32,768 queries that wait can still write, but cannot add another one", () => {
+  const world = new World();
+  const cancelled: string[] = [];
+  for (let id = 0; id <= MAX_WAITING; id += 1) {
+    world.receive({ type: "read", id, query: "wait" });
+    world.readHandlers[id]?.waiting?.(id, ({ code }) => cancelled.push(`${id} ${code}`));
+  }
 
-  await world.clock.advance(4999);
-  expect((await world.responses()).map(({ id }) => id)).toEqual([1]);
-  await world.clock.advance(1);
-  const [, ...late] = await world.responses();
-  expect(late).toMatchObject([
-    { type: "failed", id: 2, error: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
-    { type: "failed", id: 3, error: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
-  ]);
+  world.receive(propose(MAX_WAITING + 1));
+
+  expect(cancelled).toEqual([`${MAX_WAITING} RAFT_OVERLOADED`]);
+  expect(world.submitted).toHaveLength(1);
 });
 
 test("the responses of one turn are sent in one frame, in the order of the results", async () => {
@@ -408,8 +407,8 @@ describe("members", () => {
 
   test("a change of the members is answered with its log index and the new members", async () => {
     const world = new World();
-    world.receive(membersRequest(1, 1, 0, { remove: ["n2"] }, false), membersRequest(2, 2, 1));
-    const value = [true, [["n1", "6f2a91c0", "n1:1", false, 3, 12, false, null]]];
+    world.receive(membersRequest(1, 0, { remove: ["n2"] }, false), membersRequest(2, 1));
+    const value = [["n1", "6f2a91c0", "n1:1", false, 3, 12, false, null]];
     expect(await world.responses()).toMatchObject([
       { type: "done", id: 1, index: 7, value },
       { type: "done", id: 2, index: 7, value },
@@ -417,31 +416,7 @@ describe("members", () => {
     expect(world.changes).toEqual([{ remove: ["n2"] }, "cancel"]);
   });
 
-  test("a change that takes long is reported as pending, and carried out once if the client asks again", async () => {
-    const world = new World();
-    let end: (() => void) | undefined;
-    world.change = (change) => {
-      world.changes.push(change);
-      return new Promise((resolve) => (end = () => resolve({ index: 9, members: [] })));
-    };
-    world.status = { ...world.status, waitingFor: "n4 must first receive the log" };
-    world.receive(membersRequest(1, 5, 0, {}, false));
-    await world.clock.advance(500);
-    expect(await world.responses()).toMatchObject([
-      { id: 1, value: [false, "n4 must first receive the log"] },
-    ]);
-
-    // The result is kept until the client asks for it.
-    end?.();
-    await world.clock.settle();
-    world.receive(membersRequest(2, 5, 0, {}, true));
-
-    expect((await world.responses())[1]).toMatchObject({ id: 2, index: 9, value: [true, []] });
-    expect(world.changes).toHaveLength(1);
-    expect(world.clock.timers).toBe(0);
-  });
-
-  test("the wait for a change ends when the client disconnects or has 16 later calls", async () => {
+  test("the wait for a change ends when the client cancels it or disconnects", async () => {
     const world = new World();
     const signals: AbortSignal[] = [];
     world.change = (_, signal) => {
@@ -450,8 +425,8 @@ describe("members", () => {
         signal.addEventListener("abort", () => reject(new RaftError("RAFT_ABORTED", "aborted")));
       });
     };
-    for (let call = 0; call < 17; call += 1)
-      world.receive(membersRequest(call, call, 0, {}, false));
+    world.receive(membersRequest(1, 0, {}, false), membersRequest(2, 0, {}, false));
+    world.receive({ type: "cancel", id: 3, query: [1] });
     await world.clock.settle();
     expect(signals.filter(({ aborted }) => aborted)).toEqual([signals[0]]);
 
@@ -463,22 +438,17 @@ describe("members", () => {
 
   test("without a target, the leadership is not transferred again if another member leads already", async () => {
     const world = new World();
-    world.receive(membersRequest(1, 1, 2, null, "n9"), membersRequest(2, 2, 2, null, "n1"));
+    world.receive(membersRequest(1, 2, null, "n9"), membersRequest(2, 2, null, "n1"));
     expect(await world.responses()).toMatchObject([{ type: "done" }, { type: "done" }]);
     expect(world.changes).toEqual([{ target: undefined }]);
   });
 
-  test.each([
-    [[]],
-    [[1, 9]],
-    [[1, 0, {}]],
-    [[1, 1, 1]],
-    [[1, 2, 3, "n1"]],
-    [[1, 2, null]],
-    [["a", 1]],
-  ])("the invalid request %j closes the connection", (query) => {
-    const world = new World();
-    world.receive({ type: "members", id: 1, query });
-    expect(world.connection.closed).toBe(true);
-  });
+  test.each([[[]], [[9]], [[0, {}]], [[1, 1]], [[2, 3, "n1"]], [[2, null]], [["a"]]])(
+    "the invalid request %j closes the connection",
+    (query) => {
+      const world = new World();
+      world.receive({ type: "members", id: 1, query });
+      expect(world.connection.closed).toBe(true);
+    },
+  );
 });

@@ -50,8 +50,7 @@ test("a command that is not JSON has the result undefined and changes nothing", 
 test("machines share neither the initial state nor the answers to queries", async () => {
   const [one, other] = [totals(), totals()];
   await one.apply([entry(1, jsonCommand({ name: "start", by: 1 }))]);
-  const answer = await one.query();
-  answer["start"] = 100;
+  Object.assign(await one.query(), { start: 100 });
   expect([await one.query(), await other.query(), INITIAL]).toEqual([
     { start: 2 },
     { start: 1 },

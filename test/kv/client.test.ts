@@ -420,7 +420,7 @@ describe("busy nodes", () => {
     expect(cluster.index).toBe(6);
   });
 
-  test("the client leaves a node that answers new requests but never the oldest one", async () => {
+  test("the client leaves a node that answers new requests, but neither the oldest one nor a ping", async () => {
     const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500, timeoutMs: 2000 });
     await outcome(clock, client.put("warm", "up"));
     cluster.script.push("swallow");

@@ -65,10 +65,8 @@ test("a client can wait for a lock for longer than ten seconds, and gets it when
 
   const waiting = { name: "l", lease, request: 2 };
   const start = clock.now();
-  expect(await clock.settle(locks.waitFor(waiting))).toEqual({ status: "waiting" });
-  expect(clock.now() - start).toBeGreaterThanOrEqual(10_000);
   const granted = locks.waitFor(waiting);
-  await clock.advance(5_000);
+  await clock.advance(15_000);
   await clock.settle(locks.release({ name: "l", lease, request: 1 }));
   expect(await clock.settle(granted)).toMatchObject({ status: "granted" });
   expect(clock.now() - start).toBeLessThan(16_000);

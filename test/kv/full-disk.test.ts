@@ -108,6 +108,8 @@ test("a refused retry has an unknown outcome, because its first attempt may have
   const failure = failureOf(client.put("second", 2, { timeoutMs: 60_000 }));
   await clock.advance(100);
   await set(FULL);
+  // The client gives up the connection.
+  await clock.advance(2000);
   isDeaf = false;
 
   expect(await clock.settle(failure)).toMatchObject({ ...NO_SPACE, outcome: "unknown" });

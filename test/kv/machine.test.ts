@@ -1,4 +1,5 @@
 import * as fc from "fast-check";
+import { answerOf } from "../support/waits.ts";
 import { describe, expect, test } from "vitest";
 import { encode } from "../../src/util/msgpack.ts";
 import { encodeCommand } from "../../src/kv/command-codec.ts";
@@ -187,13 +188,15 @@ test("a range of more than 256 KiB is incomplete, says so, and can be continued"
   const keys: string[] = [];
   let start: string | undefined;
   for (let more = true; more;) {
-    const answer = await machine.query({
-      type: "range",
-      start,
-      end: undefined,
-      limit: 100,
-      reverse: false,
-    });
+    const answer = await answerOf(() =>
+      machine.query({
+        type: "range",
+        start,
+        end: undefined,
+        limit: 100,
+        reverse: false,
+      }),
+    );
     if (answer.type !== "range") throw new TypeError("not a range");
     expect(answer.entries.length).toBeLessThanOrEqual(2);
     keys.push(...answer.entries.map(({ key }) => key));

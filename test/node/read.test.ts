@@ -4,7 +4,7 @@ import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { RaftError } from "../../src/errors.ts";
 import { RaftNode } from "../../src/node/node.ts";
-import { MAX_POLLS } from "../../src/node/reads.ts";
+import { Topics } from "../../src/interfaces/waiting.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
@@ -383,31 +383,21 @@ test("rule 70: reads above the maximum number are rejected, both linearizable an
   await clock.settle(node.stop());
 });
 
-test("rule 70: polls and other reads have separate maximum numbers, and a stop rejects both", async () => {
+test("queries that wait for a change take no places of other reads", async () => {
   const clock = new VirtualClock();
-  const node = await startSingleMember<undefined, string>(
+  const topics = new Topics();
+  const node = await startSingleMember<string, string>(
     clock,
-    { ...UNUSED_METHODS, query: () => new Promise<string>(() => undefined) },
+    { ...UNUSED_METHODS, query: (query) => (query === "wait" ? topics.wait("") : "answer") },
     { maxReads: 1 },
   );
-  const errors: (string | undefined)[] = [];
-  const handler = {
-    completed: () => expect.fail("no query has an answer"),
-    failed: (requestId: number, { code }: RaftError) => (errors[requestId] = code),
-  };
-  const submit = (from: number, count: number, isPoll: boolean): void => {
-    for (let id = from; id < from + count; id += 1)
-      node.submitRead(undefined, handler, id, "linearizable", isPoll);
-  };
-  submit(0, MAX_POLLS, true);
-  submit(MAX_POLLS, 1, false);
-  await clock.advance(100);
-  expect(errors).toEqual([]);
 
-  submit(MAX_POLLS + 1, 1, true);
-  submit(MAX_POLLS + 2, 1, false);
-  expect(errors.splice(MAX_POLLS + 1)).toEqual(["RAFT_OVERLOADED", "RAFT_OVERLOADED"]);
+  for (let n = 0; n < 3; n += 1) {
+    watch(node.read("wait"));
+    await clock.advance(100);
+  }
+
+  expect(topics.count("")).toBe(3);
+  expect(await clock.settle(node.read("now"))).toMatchObject({ answer: "answer" });
   await clock.settle(node.stop());
-  expect(errors).toHaveLength(MAX_POLLS + 1);
-  expect(new Set(errors)).toEqual(new Set(["RAFT_STOPPED"]));
 });

@@ -30,7 +30,7 @@ export interface WorkerCalls {
     concurrency: number,
     signal: AbortSignal,
   ): Promise<"ok" | "lost" | "refused" | "overloaded">;
-  /** Returns jobs with a higher claim than `after`, perhaps none after a while, or `undefined` if the worker does not exist. */
+  /** Returns jobs with a higher claim than `after` as soon as there are any, or `undefined` if the worker does not exist. */
   claimed(
     worker: WorkerId,
     after: number,

@@ -16,7 +16,7 @@ import { LockHandle } from "./held-lock.ts";
 /** The calls for locks. They settle within their time limit, and soon after their signal has aborted. */
 export interface LockCalls {
   acquire(command: Omit<AcquireCommand, "type">, options: CallOptions): Promise<RequestState>;
-  /** Returns the state of a request when it does not wait any more, or after a while. There is no time limit by default. */
+  /** Returns the state of a request when it does not wait any more. There is no time limit by default. */
   waitFor(id: RequestId, options: CallOptions): Promise<RequestState>;
   release(id: RequestId, options: CallOptions): Promise<void>;
 }
@@ -102,12 +102,9 @@ export class LockRequests {
   /** Returns the token when the lock is granted. Rejects if the lease is lost. */
   async #wait(id: RequestId, use: LeaseUse, limit: CallLimit): Promise<LogIndex> {
     limit.endWith(use.signal);
-    for (;;) {
-      const state = await this.#calls.waitFor(id, { signal: limit.signal });
-      if (state.status === "granted") return state.token;
-      if (state.status !== "waiting")
-        throw rejection("RAFT_LOST", `the cluster has removed the request for ${format(id.name)}`);
-    }
+    const state = await this.#calls.waitFor(id, { signal: limit.signal });
+    if (state.status === "granted") return state.token;
+    throw rejection("RAFT_LOST", `the cluster has removed the request for ${format(id.name)}`);
   }
 
   /**

@@ -6,12 +6,15 @@
 import { DeadlineTimer } from "../../client/deadline-timer.ts";
 import { LinkedQueue } from "../../client/linked-queue.ts";
 import type { Queued } from "../../client/linked-queue.ts";
-import { LONG_POLL_MS } from "../../client/protocol.ts";
 import type { Clock } from "../../interfaces/clock.ts";
-import { answerWith, LOST, MAX_ANSWER_BYTES } from "./change-codec.ts";
+import { Wait } from "../../interfaces/waiting.ts";
+import { answerWith, MAX_ANSWER_BYTES } from "./change-codec.ts";
 import type { EncodedChange } from "./change-codec.ts";
 import type { ChangesAnswer, Selection } from "./changes.ts";
 import type { RecentChanges } from "./recent-changes.ts";
+
+/** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
+export const PROGRESS_EVERY_MS = 10_000;
 
 /** All polls for the same keys. */
 class Group implements Queued<Group> {
@@ -27,15 +30,12 @@ class Group implements Queued<Group> {
   readonly changes: EncodedChange[] = [];
   /** Size of `changes`. */
   bytes = 0;
-  readonly answer: Promise<ChangesAnswer>;
-  /** Answers all polls. */
-  end: (answer: ChangesAnswer) => void = () => undefined;
+  readonly waits = new Set<Wait>();
 
   constructor(selection: Selection, deadline: number, mark: number) {
     this.selection = selection;
     this.deadline = deadline;
     this.mark = mark;
-    this.answer = new Promise((resolve) => (this.end = resolve));
   }
 }
 
@@ -51,25 +51,26 @@ export class WaitingPolls {
   /** Groups with changes. */
   #due: Group[] = [];
   readonly #timer: DeadlineTimer;
+  readonly #deliver: (answer: ChangesAnswer) => unknown;
 
-  constructor(clock: Clock, recent: RecentChanges) {
+  /** `deliver` is called for each poll that ends, and returns the result of its query. */
+  constructor(clock: Clock, recent: RecentChanges, deliver: (answer: ChangesAnswer) => unknown) {
+    this.#deliver = deliver;
     this.#clock = clock;
     this.#recent = recent;
     this.#timer = new DeadlineTimer(clock, () => this.#endOverdue());
   }
 
-  /** Resolves after the next change of a selected key, or after a while without changes. */
-  wait({ isPrefix, text }: Selection): Promise<ChangesAnswer> {
-    const groups = isPrefix ? this.#byPrefix : this.#byKey;
-    const known = groups.get(text);
-    if (known !== undefined) return known.answer;
-    const deadline = this.#clock.now() + LONG_POLL_MS;
-    const group = new Group({ isPrefix, text }, deadline, this.#recent.mark);
-    groups.set(text, group);
-    if (isPrefix) this.#countPrefix(text.length, 1);
-    this.#groups.add(group);
-    this.#timer.setFor(deadline);
-    return group.answer;
+  /** Waits for the next change of a selected key, or for a while without changes. */
+  wait({ isPrefix, text }: Selection): Wait {
+    const group =
+      (isPrefix ? this.#byPrefix : this.#byKey).get(text) ?? this.#add({ isPrefix, text });
+    const wait = new Wait(() => {
+      group.waits.delete(wait);
+      if (group.waits.size === 0) this.#remove(group);
+    });
+    group.waits.add(wait);
+    return wait;
   }
 
   /** Notes that the last one of the recent changes concerns this key. */
@@ -88,10 +89,14 @@ export class WaitingPolls {
     this.#endWhile(({ mark }) => this.#recent.isOld(mark));
   }
 
-  /** Ends all polls, as if the member had lost the changes. */
-  endAll(): void {
-    while (this.#groups.first !== undefined) this.#end(this.#groups.first, LOST);
-    this.#timer.cancel();
+  #add(selection: Selection): Group {
+    const { isPrefix, text } = selection;
+    const group = new Group(selection, this.#clock.now() + PROGRESS_EVERY_MS, this.#recent.mark);
+    (isPrefix ? this.#byPrefix : this.#byKey).set(text, group);
+    if (isPrefix) this.#countPrefix(text.length, 1);
+    this.#groups.add(group);
+    this.#timer.setFor(group.deadline);
+    return group;
   }
 
   #notify(group: Group | undefined): void {
@@ -123,11 +128,18 @@ export class WaitingPolls {
   #end(group: Group, answer: ChangesAnswer): void {
     // The timer can end polls while a command is being applied that has already changed their keys.
     if (!group.isQueued) return;
+    this.#remove(group);
+    const deliver = (): unknown => this.#deliver(answer);
+    for (const wait of group.waits) wait.wake(deliver);
+  }
+
+  #remove(group: Group): void {
     const { isPrefix, text } = group.selection;
     (isPrefix ? this.#byPrefix : this.#byKey).delete(text);
     if (isPrefix) this.#countPrefix(text.length, -1);
     this.#groups.delete(group);
-    group.end(answer);
+    // The timer would keep the process running after the member has stopped.
+    if (this.#groups.size === 0) this.#timer.cancel();
   }
 
   #countPrefix(length: number, by: number): void {

@@ -6,6 +6,7 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import type { Clock } from "../../interfaces/clock.ts";
+import type { Wait } from "../../interfaces/waiting.ts";
 import { AnswerPace } from "./answer-pace.ts";
 import { answerWith, LOST } from "./change-codec.ts";
 import type { ChangesAnswer, ChangesQuery, KvChange } from "./changes.ts";
@@ -16,10 +17,9 @@ export class Watches {
   readonly #recent = new RecentChanges();
   readonly #waiting: WaitingPolls;
   readonly #pace: AnswerPace;
-  #hasClients = true;
 
   constructor(clock: Clock) {
-    this.#waiting = new WaitingPolls(clock, this.#recent);
+    this.#waiting = new WaitingPolls(clock, this.#recent, (answer) => this.#whenDue(answer));
     this.#pace = new AnswerPace(clock);
   }
 
@@ -40,23 +40,14 @@ export class Watches {
   /** Reports that the state was replaced. */
   onRestored(): void {
     this.#recent.clear();
-    this.#waiting.endAll();
   }
 
-  /** Without clients, no poll waits. */
-  onClients(hasClients: boolean): void {
-    this.#hasClients = hasClients;
-    if (!hasClients) this.#waiting.endAll();
-  }
-
-  query(query: ChangesQuery): ChangesAnswer | Promise<ChangesAnswer> {
+  query(query: ChangesQuery): ChangesAnswer | Wait | Promise<ChangesAnswer> {
     const found = this.#recent.find(query.after, query);
     if (found === undefined) return LOST;
     const isNews = found.changes.length > 0 || found.end < this.#recent.end;
-    // The client may have disconnected before its query was executed.
-    const canWait = query.wait && this.#hasClients;
-    if (isNews || !canWait) return this.#whenDue(answerWith(found.changes, found.end));
-    return this.#waiting.wait(query).then((answer) => this.#whenDue(answer));
+    if (isNews || !query.wait) return this.#whenDue(answerWith(found.changes, found.end));
+    return this.#waiting.wait(query);
   }
 
   /** Returns the answer when there is room for it. Many polls can end at the same moment. */

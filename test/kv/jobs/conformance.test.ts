@@ -1,21 +1,19 @@
 /** Tests that members have the same queues after batches of any size, snapshots and restarts. */
 
 import * as fc from "fast-check";
+import { withoutWait } from "../../support/waits.ts";
 import { describe, expect, test } from "vitest";
 import { encodeCommand } from "../../../src/kv/command-codec.ts";
 import type { KvCommand } from "../../../src/kv/command-codec.ts";
 import type { JobEnd } from "../../../src/kv/jobs/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
-import { LongPolls } from "../../../src/kv/long-polls.ts";
 import { KvMachine } from "../../../src/kv/machine.ts";
 import { systemClock } from "../../../src/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../src/interfaces/state-machine.ts";
-import type { Tables } from "../../../src/interfaces/tables.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { stateMachineConformance } from "../../../src/testing/state-machine-conformance.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { sample } from "../support/histories.ts";
-import { ManualClock } from "../support/manual-clock.ts";
 import { formatCommands } from "../support/test-store.ts";
 
 /** The first commands create a lease with two workers. */
@@ -110,22 +108,15 @@ function payloadsOf(commands: readonly KvCommand[]): readonly Uint8Array[] {
   return [...SETUP, ...commands].map(encodeCommand);
 }
 
-/** Returns a machine whose queries do not wait. */
-function newMachine(tables?: Tables): KvMachine {
-  const polls = new LongPolls(new ManualClock());
-  polls.onClients(false);
-  return new KvMachine(tables, { polls });
-}
-
 describe("conformance of queues", () => {
   const cases = stateMachineConformance({
     create() {
-      const machine = newMachine();
+      const machine = new KvMachine();
       return {
         apply: (commands: readonly AppliedCommand[]) => machine.apply(commands),
         // A member that has restored a snapshot does not know the time before its next command.
         query: async (query: (typeof queries)[number]) => ({
-          ...(await machine.query(query)),
+          ...withoutWait(await machine.query(query), { type: "worker", jobs: [] }),
           time: 0,
         }),
         snapshot: () => machine.snapshot(),
@@ -153,12 +144,12 @@ test("a member that restarts with its tables has the same queues as one that has
       const entries = payloadsOf(history).map((payload, at): AppliedCommand => {
         return { index: at + 1, term: 1, time: 20 * at, payload };
       });
-      const expected = newMachine();
+      const expected = new KvMachine();
       await expected.apply(entries);
       const disk = new TestDisk();
       let last: Buffer = Buffer.alloc(0);
       for (const [flushed, lost] of [...restarts, [entries.length, 0] as const]) {
-        const machine = newMachine(durableTables(disk.store(), systemClock));
+        const machine = new KvMachine(durableTables(disk.store(), systemClock));
         const start = (await machine.durable?.open("log")) ?? 0;
         const batch = entries.slice(start, start + flushed);
         await machine.apply(batch);

@@ -168,7 +168,7 @@ test("a refused job does not affect the ends before and after it in the same com
 test("store rule 33: a query for dead letters waits for the next one, and can be continued", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
-  store.polls.onClients(true);
+  store.waits = true;
   const query = { type: "dead-letters", queue: "q", wait: true } as const;
   const bury = async (id: string): Promise<void> => {
     await store.enqueue(id);
@@ -185,9 +185,6 @@ test("store rule 33: a query for dead letters waits for the next one, and can be
   await store.store.apply({ type: "delete-job", queue: "q", id: "b" });
   // The position after a dead letter that was deleted must not be searched again and again.
   expect(await store.query({ ...query, after: 1 })).toMatchObject({ position: 2, letters: [] });
-  const unanswered = store.query({ ...query, after: 2 });
-  await store.clock.advance(10_000);
-  expect(await unanswered).toMatchObject({ position: 2, letters: [] });
 });
 
 test("store rule 34: a finished job leaves only a counter (bull#840)", async () => {
@@ -347,7 +344,7 @@ test("jobs that are returned run elsewhere at once, and the attempt does not cou
 test("a worker learns of its next job while its query waits, and that it is lost", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
-  store.polls.onClients(true);
+  store.waits = true;
   const query = { type: "worker", ...worker, after: 0 } as const;
   const asked = [store.query(query), store.query(query)];
   await store.enqueue("a");

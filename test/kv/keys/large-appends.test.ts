@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { MAX_VALUE_LENGTH } from "../../../src/kv/keys/values.ts";
 import type { KvCommand } from "../../../src/kv/command-codec.ts";
+import { answerOf } from "../../support/waits.ts";
 import { TestStore } from "../support/test-store.ts";
 
 const MIB = 2 ** 20;
@@ -22,7 +23,9 @@ test.each(cases)(
     const value = new Uint8Array(MAX_VALUE_LENGTH - APPENDS);
     await store.apply({ type: "put", key: "log", value });
     const selection = { isPrefix: false, text: "log", after: store.index } as const;
-    const watch = store.machine.query({ type: "changes", wait: true, ...selection }, store.index);
+    const watch = answerOf(() =>
+      store.machine.query({ type: "changes", wait: true, ...selection }, store.index),
+    );
 
     const bytes = process.memoryUsage().arrayBuffers;
     const applied = store.applyAll(commands.map((command) => [0, command]));

@@ -1,5 +1,6 @@
 /** Tests of leases in the state machine, together with the keys and locks that belong to them. */
 
+import { answerOf } from "../../support/waits.ts";
 import { expect, test } from "vitest";
 import { MAX_REFERENCES } from "../../../src/kv/leases/leases.ts";
 import type { LockMode, RequestState } from "../../../src/kv/locks/commands.ts";
@@ -23,7 +24,7 @@ async function acquire(
 }
 
 async function holders(store: TestStore): Promise<readonly number[]> {
-  const answer = await store.machine.query({ type: "locks", limit: 10 });
+  const answer = await answerOf(() => store.machine.query({ type: "locks", limit: 10 }));
   if (answer.type !== "locks") throw new TypeError("expected a list of locks");
   return answer.entries.map(({ lease }) => lease);
 }

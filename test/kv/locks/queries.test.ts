@@ -9,7 +9,7 @@ import {
   lockQueryToArray,
 } from "../../../src/kv/locks/queries.ts";
 import type { QueryForLocks } from "../../../src/kv/locks/queries.ts";
-import { LongPolls } from "../../../src/kv/long-polls.ts";
+import { answerOf } from "../../support/waits.ts";
 import { KvMachine } from "../../../src/kv/machine.ts";
 import { decode, encode } from "../../../src/util/msgpack.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -17,8 +17,7 @@ import { TestStore } from "../support/test-store.ts";
 
 class Locked {
   readonly clock = new ManualClock();
-  readonly polls = new LongPolls(this.clock);
-  readonly store = new TestStore(new KvMachine(undefined, { polls: this.polls }));
+  readonly store = new TestStore(new KvMachine());
   holder: RequestId = { name: "l", lease: 0, request: 1 };
   waiting: RequestId = { name: "l", lease: 0, request: 2 };
 
@@ -43,7 +42,7 @@ class Locked {
   /** Asks for the state of the waiting request. The list contains the answer as soon as there is one. */
   ask = (): unknown[] => {
     const answers: unknown[] = [];
-    const asked = Promise.resolve(this.store.machine.query({ type: "request", ...this.waiting }));
+    const asked = answerOf(() => this.store.machine.query({ type: "request", ...this.waiting }));
     void asked.then((answer) => answers.push("state" in answer ? answer.state : answer));
     return answers;
   };
@@ -85,47 +84,13 @@ test("the answer says what is left after a batch that grants a lock and removes 
   expect(answers).toEqual([{ status: "gone" }]);
 });
 
-test("the answer for a request that keeps waiting arrives after 10 seconds", async () => {
-  const { clock, ask } = await Locked.create();
-  const answers = ask();
-  await clock.advance(9_999);
-  expect(answers).toEqual([]);
-  await clock.advance(1);
-  expect(answers).toEqual([{ status: "waiting" }]);
-  expect(clock.timers).toBe(0);
-});
-
-test("all queries that wait end when the state is replaced or the last client leaves, and leave no timer", async () => {
-  const { clock, polls, store, ask } = await Locked.create();
-  const answers = ask();
-  await store.machine.restore(new TestStore().machine.snapshot());
-  await clock.settle();
-  expect(answers).toEqual([{ status: "waiting" }]);
-  const gone = ask();
-  await clock.settle();
-  expect(gone).toEqual([{ status: "gone" }]);
-  polls.endAll();
-  expect(clock.timers).toBe(0);
-});
-
-test("a query that is executed after its client has disconnected does not wait", async () => {
-  const { clock, polls, ask } = await Locked.create();
-  polls.onClients(false);
-  const answers = ask();
-  await clock.settle();
-  expect([answers, clock.timers]).toEqual([[{ status: "waiting" }], 0]);
-  polls.onClients(true);
-  expect(ask()).toEqual([]);
-  expect(clock.timers).toBe(1);
-});
-
 test("the list of locks has the holder and the waiting requests, and can be continued", async () => {
   const { store, holder, waiting } = await Locked.create();
   const list = async (query: Partial<Extract<QueryForLocks, { type: "locks" }>>) => {
     const sent = lockQueryToArray({ type: "locks", limit: 10, ...query });
     const received = lockQueryFrom(decode(encode(sent)));
     if (received === undefined) throw new TypeError("expected a query for locks");
-    const answer = await store.machine.query(received);
+    const answer = await answerOf(() => store.machine.query(received));
     if (answer.type !== "locks") throw new TypeError("expected a list of locks");
     return lockListFrom(decode(encode(lockAnswerToArray(answer))));
   };

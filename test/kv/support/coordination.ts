@@ -1,6 +1,5 @@
 /** Applies commands for leases, locks and jobs in the same way as the state machine: what is due expires first. */
 
-import { systemClock } from "../../../src/interfaces/clock.ts";
 import type { Tables } from "../../../src/interfaces/tables.ts";
 import { JobAnswers } from "../../../src/kv/jobs/answers.ts";
 import type { JobCommand, WorkerId } from "../../../src/kv/jobs/commands.ts";
@@ -13,7 +12,8 @@ import { Leases } from "../../../src/kv/leases/leases.ts";
 import type { Reference } from "../../../src/kv/leases/leases.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/locks/commands.ts";
 import { Locks } from "../../../src/kv/locks/locks.ts";
-import { LongPolls } from "../../../src/kv/long-polls.ts";
+import { Topics } from "../../../src/interfaces/waiting.ts";
+import { withoutWait } from "../../support/waits.ts";
 import type { Moment } from "../../../src/kv/moment.ts";
 import type { KvResult } from "../../../src/kv/results.ts";
 import { UndoableTables } from "../../../src/kv/undoable-tables.ts";
@@ -45,16 +45,13 @@ export class Coordination {
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });
-    const polls = new LongPolls(systemClock);
-    // Queries do not wait.
-    polls.onClients(false);
     this.jobs = new Jobs(
       tables,
       this,
       () => undefined,
       () => undefined,
     );
-    this.answers = new JobAnswers(this.jobs, this.leases, polls);
+    this.answers = new JobAnswers(this.jobs, this.leases, new Topics());
   }
 
   /** Applies a command. */
@@ -120,7 +117,8 @@ export class Coordination {
 
   /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */
   async claimed(worker: WorkerId, after: number): Promise<readonly ClaimedJob[] | undefined> {
-    const answer = await this.answers.answer({ type: "worker", ...worker, after }, () => 0);
+    const result = await this.answers.answer({ type: "worker", ...worker, after }, () => 0);
+    const answer = withoutWait(result, { type: "worker", jobs: [] });
     return answer.type === "worker" ? answer.jobs : undefined;
   }
 

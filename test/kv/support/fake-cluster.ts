@@ -6,7 +6,7 @@
 import { RaftError, rejection } from "../../../src/errors.ts";
 import { FORMAT_VERSION } from "../../../src/kv/format.ts";
 import { kvStore } from "../../../src/kv/store.ts";
-import { isPromise } from "../../../src/util/promises.ts";
+import { Reads } from "../../../src/node/reads.ts";
 import type { RemoteStatus } from "../../../src/client/status.ts";
 import type { ClientHost } from "../../../src/client/server.ts";
 import type { KvQuery } from "../../../src/kv/keys/queries.ts";
@@ -61,6 +61,14 @@ export class FakeCluster implements ClientLink {
   /** Reactions to the next reads. */
   readonly readScript: Fate[] = [];
   readonly held: Held[] = [];
+  readonly #reads: Reads<KvQuery, unknown> = new Reads(
+    { query: (query, index) => this.store.stateMachine.query(query, index) },
+    Infinity,
+    {
+      onDamage: () => undefined,
+      onWake: () => this.clock.soon(() => this.#reads.answer(this.index)),
+    },
+  );
   /** Names of the members. */
   members: readonly string[] = ["n1", "n2", "n3"];
   /** Random id of the cluster. */
@@ -177,10 +185,12 @@ export class FakeCluster implements ClientLink {
   }
 
   #host(node: string, disconnect: () => void): ClientHost<KvQuery> {
+    let hangs = false;
     return {
       submitEncoded: (command, handler, requestId) => {
         if (this.leader !== node) return handler.failed(requestId, this.#notLeader(node));
         const fate = this.script.shift() ?? "apply";
+        hangs ||= fate === "swallow";
         if (fate === "hold") this.held.push({ command, handler, requestId });
         else if (fate === "apply") this.clock.defer(() => this.#apply(command, handler, requestId));
         else if (fate === "apply and disconnect") {
@@ -192,11 +202,16 @@ export class FakeCluster implements ClientLink {
         if (this.leader !== node && consistency === "linearizable")
           return handler.failed(requestId, this.#notLeader(node));
         const fate = this.readScript.shift() ?? "apply";
+        hangs ||= fate === "swallow";
         if (fate !== "apply") return this.#refuse(fate, handler, requestId);
-        const { index } = this;
-        const answer = this.store.stateMachine.query(query, index);
-        if (!isPromise(answer)) return handler.completed(requestId, index, answer);
-        void answer.then((value) => handler.completed(requestId, index, value));
+        this.#reads.addAnyway({ query, handler, requestId }, "local");
+        this.#reads.answer(this.index);
+      },
+      // A member that has held or swallowed a request hangs.
+      submitBarrier: (handler, requestId) => {
+        if (this.leader !== node) handler.failed(requestId, this.#notLeader(node));
+        else if (this.held.length === 0 && !hangs)
+          handler.completed(requestId, this.index, undefined);
       },
       status: () => this.#status(node),
       changeMembers: async (change, { signal, repeated }) => {

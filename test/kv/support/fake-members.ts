@@ -59,7 +59,6 @@ export type Fate =
   | "refused";
 
 const LATENCY_MS = 1;
-const LONG_POLL_MS = 10_000;
 const TIMEOUT_MS = 10_000;
 
 export class FakeMembers {
@@ -127,19 +126,15 @@ export class FakeMembers {
     return executed;
   }
 
-  /** Resolves with an answer when it need not wait any more, or after a while. */
+  /** Resolves with an answer when it need not wait any more. */
   async poll<Answer>(
     read: () => Answer | Promise<Answer>,
     mustWait: (answer: Answer) => boolean,
   ): Promise<Answer> {
-    const end = this.clock.now() + LONG_POLL_MS;
     for (;;) {
       const answer = await read();
-      if (!mustWait(answer) || this.clock.now() >= end) return answer;
-      await new Promise<void>((resolve) => {
-        this.#polls.push(resolve);
-        this.clock.setTimer(end - this.clock.now(), resolve);
-      });
+      if (!mustWait(answer)) return answer;
+      await new Promise<void>((resolve) => this.#polls.push(resolve));
     }
   }
 

@@ -1,6 +1,6 @@
 /** A state machine with short methods for queues and workers. */
 
-import { LongPolls } from "../../../src/kv/long-polls.ts";
+import { answerOf, withoutWait } from "../../support/waits.ts";
 import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/jobs/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
 import type { EnqueueOperation } from "../../../src/kv/jobs/operations.ts";
@@ -25,14 +25,13 @@ type Answer<Type extends AnswerOfJobs["type"]> = Extract<AnswerOfJobs, { readonl
 /** By default, all methods use the queue "q". */
 export class QueueStore {
   readonly clock: ManualClock = new ManualClock();
-  readonly polls: LongPolls = new LongPolls(this.clock);
   readonly store: TestStore;
+  /** Whether queries wait for a change. */
+  waits = false;
   #requests = 0;
 
   constructor(tables?: Tables) {
-    this.store = new TestStore(new KvMachine(tables, { clock: this.clock, polls: this.polls }));
-    // Queries do not wait.
-    this.polls.onClients(false);
+    this.store = new TestStore(new KvMachine(tables, { clock: this.clock }));
   }
 
   get index(): number {
@@ -138,7 +137,8 @@ export class QueueStore {
   async query<Type extends QueryForJobs["type"]>(
     query: Extract<QueryForJobs, { readonly type: Type }>,
   ): Promise<Answer<Type>> {
+    if (this.waits) return answerOf(() => this.store.machine.query(query)) as Promise<Answer<Type>>;
     const answer = await this.store.machine.query(query);
-    return answer as Answer<Type>;
+    return withoutWait(answer, { type: "worker", jobs: [] }) as Answer<Type>;
   }
 }

@@ -16,6 +16,8 @@ const KINDS = {
   "local-read": 3,
   "lease-read": 4,
   members: 5,
+  ping: 6,
+  cancel: 7,
   backup: 16,
   diagnose: 17,
 } as const;

@@ -204,7 +204,7 @@ describe("the state again", () => {
 });
 
 describe("other members", () => {
-  test("store rule 13: a watch leaves a member that does not answer within 12 s", async () => {
+  test("store rule 13: a watch leaves a member that does not answer within 2 s", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     const events = client.watch({ prefix: "" });
@@ -215,7 +215,7 @@ describe("other members", () => {
     apply(world, { type: "put", key: "a", value: 1 });
     const before = clock.now();
     expect(short(await next)).toEqual(["changes", 1, "a=1"]);
-    expect(clock.now() - before).toBeLessThan(12_300);
+    expect(clock.now() - before).toBeLessThan(2300);
   });
 
   test("store rule 13: a watch waits for as long as there is no leader", async () => {
@@ -230,17 +230,6 @@ describe("other members", () => {
     apply(world, { type: "put", key: "a", value: 1 });
     cluster.leader = "n3";
     expect(short(await next)).toEqual(["changes", 1, "a=1"]);
-  });
-
-  test("a watch leaves a member that is too old to have watches", async () => {
-    const world = setUp();
-    const { clock, cluster, client } = world;
-    const events = client.watch({ prefix: "" });
-    await nextOf(world, events);
-    cluster.readScript.push("unknown", "unknown");
-    const next = nextOf(world, events);
-    await outcome(clock, client.put("a", 1));
-    expect(short(await next)).toEqual(["changes", 2, "a=1"]);
   });
 
   test("a watch rejects if all members refuse the client", async () => {

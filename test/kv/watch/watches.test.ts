@@ -1,11 +1,13 @@
 /** Tests of the polls that wait at a member. */
 
 import { expect, test } from "vitest";
-import { LONG_POLL_MS } from "../../../src/client/protocol.ts";
+import type { Wait } from "../../../src/interfaces/waiting.ts";
 import { changesFrom } from "../../../src/kv/watch/change-codec.ts";
 import type { Changes, ChangesAnswer, Selection } from "../../../src/kv/watch/changes.ts";
+import { PROGRESS_EVERY_MS } from "../../../src/kv/watch/waiting-polls.ts";
 import { Watches } from "../../../src/kv/watch/watches.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { answerOf } from "../../support/waits.ts";
 
 class Member {
   readonly clock = new VirtualClock();
@@ -31,15 +33,18 @@ class Member {
       ...selection,
     } as const;
     this.watches.onApplied(this.index);
-    return new Poll(this.watches.query(query));
+    return new Poll(() => this.watches.query(query));
   }
 }
 
 class Poll {
   encoded: Uint8Array | undefined;
+  wait: Wait | undefined;
 
-  constructor(answer: ChangesAnswer | Promise<ChangesAnswer>) {
-    void Promise.resolve(answer).then(({ encoded }) => (this.encoded = encoded));
+  constructor(ask: () => ChangesAnswer | Wait | Promise<ChangesAnswer>) {
+    void answerOf(ask, (wait) => (this.wait = wait)).then(
+      ({ encoded }) => (this.encoded = encoded),
+    );
   }
 
   /** The keys in the answer, or `"waiting"`, or `"lost"` if it says that the member lacks changes. */
@@ -86,7 +91,7 @@ test("store rule 11: a poll without changes ends after 10 s, and its position ad
   const member = new Member();
   const poll = member.poll({ text: "a" });
   member.put(["b"]);
-  await member.clock.advance(LONG_POLL_MS - 1);
+  await member.clock.advance(PROGRESS_EVERY_MS - 1);
   expect(poll.keys).toBe("waiting");
   await member.clock.advance(1);
   expect(poll.answer).toEqual({ index: 1, changes: [] });
@@ -107,14 +112,14 @@ test("store rule 11: a poll ends early if its position could soon be forgotten",
   expect(poll.answer?.index).toBe(32);
 });
 
-test("store rule 12: all polls end as lost when the member receives another state", async () => {
+test("store rule 12: a poll is lost when the member receives another state", async () => {
   const member = new Member();
   member.put(["a"]);
-  const poll = member.poll({ text: "b" });
   member.watches.onRestored();
+  member.index = 10;
+  const poll = member.poll({ text: "b" }, 1);
   await member.clock.advance(0);
   expect(poll.keys).toBe("lost");
-  member.index = 10;
   const [former, current] = [member.poll({}, 9), member.poll({}, 10)];
   member.put(["a"]);
   await member.clock.advance(0);
@@ -129,28 +134,25 @@ test("a poll from a position that the log does not have is lost", async () => {
   expect(poll.keys).toBe("lost");
 });
 
-test("no poll waits without clients", async () => {
+test("a poll that is cancelled leaves no timer, and does not disturb others for the same keys", async () => {
   const member = new Member();
-  const poll = member.poll({});
+  const [gone, staying, alone] = [member.poll({}), member.poll({}), member.poll({ text: "b" })];
   await member.clock.advance(0);
-  expect([poll.keys, member.clock.timers]).toEqual(["waiting", 1]);
-  member.watches.onClients(false);
-  const late = member.poll({});
+  gone.wait?.cancel();
+  alone.wait?.cancel();
+  member.put(["a"]);
   await member.clock.advance(0);
-  expect([poll.keys, late.keys, member.clock.timers]).toEqual(["lost", [], 0]);
-  member.watches.onClients(true);
-  member.poll({});
-  expect(member.clock.timers).toBe(1);
+  expect([gone.keys, staying.keys, member.clock.timers]).toEqual(["waiting", ["a"], 0]);
 });
 
 test("a poll that ends while its key is being changed misses nothing, and does not disturb other polls", async () => {
   const member = new Member();
   const ending = member.poll({ text: "a" });
-  await member.clock.advance(LONG_POLL_MS / 2);
+  await member.clock.advance(PROGRESS_EVERY_MS / 2);
   const other = member.poll({ text: "b" });
 
   member.watches.onChanges([{ type: "put", key: "a", value: "v", index: 1 }]);
-  await member.clock.advance(LONG_POLL_MS / 2);
+  await member.clock.advance(PROGRESS_EVERY_MS / 2);
   expect(ending.answer).toEqual({ index: 0, changes: [] });
 
   member.index = 1;

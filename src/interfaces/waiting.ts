@@ -1,0 +1,84 @@
+/** Queries that wait for a change of the state. Nothing of this is replicated, so no result of a command may depend on it. */
+
+/** Continues a query that waits. The node answers it with the result of `answer`, or else calls `query` again. */
+type Wake = (answer: (() => unknown) | undefined) => void;
+
+/**
+ * The result of a query that has no answer yet. The query then takes up no place of other reads, and lasts until the state machine
+ * wakes it or the caller gives up. Most state machines get their `Wait` from `Topics`. Each one belongs to a single query.
+ */
+export class Wait {
+  readonly #onCancel: () => void;
+  #listener: Wake | undefined;
+  /** The argument of a `wake` that came before the node has seen this object. */
+  #early: { readonly answer: (() => unknown) | undefined } | undefined;
+  #isOver = false;
+
+  /** `onCancel` is called if the query ends without a `wake`: its caller has given up or is gone, or the node stops. */
+  constructor(onCancel: () => void) {
+    this.#onCancel = onCancel;
+  }
+
+  /**
+   * Makes the node call `query` again, as soon as no `apply` is running. With `answer`, it calls this function instead, so that
+   * many queries can share one answer. Only the first call has an effect.
+   */
+  wake(answer?: () => unknown): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    if (this.#listener === undefined) this.#early = { answer };
+    else this.#listener(answer);
+  }
+
+  /** For the node: sets the function that `wake` calls. */
+  listen(listener: Wake): void {
+    this.#listener = listener;
+    if (this.#early !== undefined) listener(this.#early.answer);
+  }
+
+  /** For the node: ends the wait. Has no effect after `wake`. */
+  cancel(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#onCancel();
+  }
+}
+
+/**
+ * Lets the queries of a state machine wait for changes. A topic is any text that names a change.
+ *
+ * ```ts
+ * apply(commands) { ...; this.topics.notify(`inbox/${user}`); ... }
+ * query(user) { return this.inboxes.get(user) ?? this.topics.wait(`inbox/${user}`); }
+ * ```
+ *
+ * After `restore`, the node repeats all queries that wait, so `restore` need not notify any topic.
+ */
+export class Topics {
+  readonly #waits = new Map<string, Set<Wait>>();
+
+  /** Returns the result for a query that waits until `topic` is notified. The query is then repeated, and may wait again. */
+  wait(topic: string): Wait {
+    const waits = this.#waits.get(topic) ?? new Set();
+    this.#waits.set(topic, waits);
+    const wait = new Wait(() => {
+      waits.delete(wait);
+      if (waits.size === 0) this.#waits.delete(topic);
+    });
+    waits.add(wait);
+    return wait;
+  }
+
+  /** Repeats the queries that wait for `topic`, after the current `apply`. */
+  notify(topic: string): void {
+    const waits = this.#waits.size === 0 ? undefined : this.#waits.get(topic);
+    if (waits === undefined) return;
+    this.#waits.delete(topic);
+    for (const wait of waits) wait.wake();
+  }
+
+  /** Returns the number of queries that wait for `topic` on this member. It drops as soon as a caller gives up or disconnects. */
+  count(topic: string): number {
+    return this.#waits.get(topic)?.size ?? 0;
+  }
+}
