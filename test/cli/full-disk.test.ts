@@ -24,13 +24,13 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
 
   const error = await failureOf(fill());
   const { stderr: log } = await first.stop();
-  start();
+  await start().shows(/ leader in term /);
   const backup = await quorate("backup", join(folder, "backup"), "--endpoints", address);
   for (let at = 0; at < count; at += 1) await client.delete(`key ${at}`);
 
   expect(error).toMatchObject({ code: "RAFT_NO_SPACE", outcome: "rejected" });
   expect(log).toMatch(/ warn {2}disk space is low[^]* error the disk has no room for new data/);
-  expect(backup.code).toBe(0);
+  expect(backup).toMatchObject({ code: 0, stderr: "" });
   const usedBytes = async () => (await client.status()).disk?.usedBytes;
   await expect.poll(usedBytes, { timeout: 40_000, interval: 200 }).toBeLessThan(11 * 1024 * 1024);
   await expect.poll(() => client.put("again", 1), { timeout: PATIENCE_MS }).toBeDefined();

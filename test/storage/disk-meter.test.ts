@@ -1,5 +1,6 @@
 /** Tests the limits of a storage, its ballast and the size of its files, on a disk whose space the test sets. */
 
+import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import type { SpaceSettings } from "../../src/storage/log/disk-meter.ts";
 import { withFile } from "../../src/storage/log/folder.ts";
@@ -11,7 +12,7 @@ import { commands, identity, snapshotAt, write } from "./support.ts";
 /** A disk of which other programs use `foreignMib`, and the state of the member `stateMib`. */
 function diskOf(totalMib: number) {
   const memory = new MemoryDisk();
-  const use = { foreignMib: 0, stateMib: 0 };
+  const use = { foreignMib: 0, stateMib: 0, countMs: 0 };
   const open = async (settings: Partial<SpaceSettings> = {}) => {
     const folder = memory.folder();
     const sizeOf = (name: string): Promise<number> =>
@@ -24,7 +25,12 @@ function diskOf(totalMib: number) {
       totalBytes: totalMib * MIB,
       freeBytes: Math.max(0, (totalMib - use.foreignMib) * MIB - (await usedBytes())),
     });
-    const gauge = { sizeOf, usedBytes, space };
+    const count = async (): Promise<number> => {
+      const bytes = await usedBytes();
+      if (use.countMs > 0) await delay(use.countMs);
+      return bytes;
+    };
+    const gauge = { sizeOf, usedBytes: count, space };
     const storage = new LogStorage({ ...folder, gauge }, { segmentBytes: 4 * MIB, ...settings });
     onTestFinished(() => storage.close());
     await storage.open(identity);
@@ -58,6 +64,18 @@ test.each([
     expect(roomMib()).toBeCloseTo(limitMib - 10, 0);
   },
 );
+
+test("room that a compaction returns is noticed at the next measurement, also if counting the files is slow", async () => {
+  const disk = diskOf(120);
+  Object.assign(disk.use, { stateMib: 50, countMs: 500 });
+  const { roomMib } = await disk.open({ segmentBytes: 64 * 1024 });
+  const before = roomMib();
+
+  disk.use.stateMib = 20;
+
+  expect(before).toBeLessThan(0);
+  await expect.poll(roomMib, { timeout: 8000 }).toBeGreaterThan(20);
+});
 
 test("the files of the log are smaller on a small disk", async () => {
   const { sizeOf } = await diskOf(40).open();

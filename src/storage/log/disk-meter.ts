@@ -51,8 +51,8 @@ export class DiskMeter {
   readonly #folder: LogFolder;
   readonly #gauge: DiskGauge;
   readonly #settings: SpaceSettings;
-  /** The size of the folder without what is soon removed, and when it must be measured again. */
-  #counted = { usedBytes: 0, passingBytes: 0, expiresAt: 0 };
+  /** The size of the folder, the part of it that does not count for the quota, the free space at that time, and when to count again. */
+  #counted = { usedBytes: 0, passingBytes: 0, freeBytes: 0, expiresAt: 0 };
   /** Size of the ballast, or 0 if there is none. */
   #ballastBytes = 0;
   /** Number of bytes that may be written before the next measurement. */
@@ -117,8 +117,11 @@ export class DiskMeter {
   }
 
   async #measure(): Promise<void> {
-    if (this.#untilNext <= 0 || systemClock.now() >= this.#counted.expiresAt) await this.#count();
     const { freeBytes, totalBytes } = await this.#gauge.space();
+    // A database has removed or added files. If the folder was counted during a compaction, it would seem to be full for too long.
+    const hasChanged = Math.abs(freeBytes - this.#counted.freeBytes) > this.#stepBytes;
+    const isDue = this.#untilNext <= 0 || systemClock.now() >= this.#counted.expiresAt;
+    if (hasChanged || isDue) await this.#count(freeBytes);
     const capacity = Math.min(totalBytes, 2 * (this.#settings.quotaBytes ?? Infinity));
     const { reserveBytes = Math.floor(Math.min(MAX_RESERVE_BYTES, capacity / 3)) } = this.#settings;
     const { quotaBytes = (totalBytes - 0.75 * reserveBytes) / 2 } = this.#settings;
@@ -149,7 +152,7 @@ export class DiskMeter {
     return Math.max(roomBytes / 16, Math.min(reserveBytes, freeBytes) / 64);
   }
 
-  async #count(): Promise<void> {
+  async #count(freeBytes: number): Promise<void> {
     this.#untilNext = this.#stepBytes;
     const startedAt = systemClock.now();
     const before = this.#snapshotSizes().others;
@@ -157,7 +160,7 @@ export class DiskMeter {
     const passingBytes = this.#ballastBytes + Math.max(before, this.#snapshotSizes().others);
     const now = systemClock.now();
     const ageMs = Math.min(COUNT_INTERVAL_MS, this.isNear ? 20 * (now - startedAt) : Infinity);
-    this.#counted = { usedBytes, passingBytes, expiresAt: now + ageMs };
+    this.#counted = { usedBytes, passingBytes, freeBytes, expiresAt: now + ageMs };
   }
 
   async #addBallast(): Promise<void> {
