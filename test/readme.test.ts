@@ -4,7 +4,7 @@ import { execFile, spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -23,7 +23,7 @@ import { World } from "./kv/support/world.ts";
 const root = fileURLToPath(new URL("..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
-const machines = textOf("src/interfaces/README.md");
+const machines = textOf("docs/state-machine.md");
 const map = textOf("src/README.md");
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
   readonly scripts: Record<string, string>;
@@ -33,7 +33,7 @@ const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as
 const FIRST_PROGRAM = /```js\n([\s\S]*?)```\s+```\n([\s\S]*?)```/;
 const SIMULATION = /in any test runner, or in none:\s+```js\n([\s\S]*?)```/;
 /** The programs in the documentation of the key-value store. */
-const storePrograms = [...textOf("src/kv/README.md").matchAll(/```js\n([\s\S]*?)```/g)].map(
+const storePrograms = [...textOf("docs/store.md").matchAll(/```js\n([\s\S]*?)```/g)].map(
   ([, program]) => program,
 );
 
@@ -68,7 +68,7 @@ async function outputInFolder(program: string): Promise<string> {
   }
 }
 
-describe("the programs in src/kv/README.md", () => {
+describe("the programs in docs/store.md", () => {
   const [store = "", changes = "", transaction = "", locks = "", , services = ""] = storePrograms;
   const end = "await client.close();";
 
@@ -330,7 +330,7 @@ test("the documented simulation of a handler fails with the documented message, 
   const program = storePrograms.find((each) => each?.includes("simulate(")) ?? "";
   const run = program.replace("simulate({", "simulate({ shrinkRuns: 0,");
   const message =
-    /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(textOf("src/kv/README.md"))?.[1] ?? "";
+    /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(textOf("docs/store.md"))?.[1] ?? "";
   expect(message).not.toBe("");
   // The run of this seed is short.
   expect(withoutNumbers(await simulationOf(run, 4))).toContain(withoutNumbers(message));
@@ -414,21 +414,24 @@ function withoutNumbers(text: string): string {
   return text.replaceAll(/\d+/g, "0");
 }
 
-test("all links in README files lead to existing files and headings", () => {
-  const folders = ["", "src", "sim", "bench", "test/mutants"];
-  const more = ["interfaces", "kv", "cli", "storage", "node"].map((name) => `src/${name}`);
-  const broken = [...folders, ...more].flatMap((folder) =>
-    [...textOf(join(folder, "README.md")).matchAll(/\]\(([^)]+)\)/g)]
+test("all links in the documents lead to existing files and headings", () => {
+  const guides = readdirSync(join(root, "docs")).filter((name) => name.endsWith(".md"));
+  const documents = [
+    ...["", "src", "sim", "test/mutants"].map((folder) => join(folder, "README.md")),
+    ...guides.map((name) => `docs/${name}`),
+  ];
+  const broken = documents.flatMap((document) =>
+    [...textOf(document).matchAll(/\]\(([^)]+)\)/g)]
       .map(([, link = ""]) => link)
-      .filter((link) => !link.startsWith("https:") && !leadsSomewhere(folder, link))
-      .map((link) => `${folder}/README.md: ${link}`),
+      .filter((link) => !link.startsWith("https:") && !leadsSomewhere(document, link))
+      .map((link) => `${document}: ${link}`),
   );
   expect(broken).toEqual([]);
 });
 
-function leadsSomewhere(folder: string, link: string): boolean {
+function leadsSomewhere(document: string, link: string): boolean {
   const [path = "", heading] = link.split("#");
-  const target = join(folder, path === "" ? "README.md" : path);
+  const target = path === "" ? document : join(document, "..", path);
   if (!existsSync(join(root, target))) return false;
   if (heading === undefined) return true;
   const headings = [...textOf(target).matchAll(/^#+ (.*)$/gm)].map(([, text = ""]) => text);
@@ -473,8 +476,8 @@ test("the README's table of errors lists all error codes", () => {
   expect(listed.toSorted()).toEqual(ERROR_CODES.toSorted());
 });
 
-test("the tests in the list of demands in src/kv/README.md exist", () => {
-  const [, list = ""] = textOf("src/kv/README.md").split("## What a distributed application needs");
+test("the tests in the list of demands in docs/store.md exist", () => {
+  const [, list = ""] = textOf("docs/store.md").split("## What a distributed application needs");
   const rows = [...list.matchAll(/^\| .* \| ([\w/-]+): (.*) \|$/gm)];
   expect(rows.length).toBe(36);
   const missing = rows.filter(

@@ -20,7 +20,7 @@ const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const [, years = "", kubernetes = ""] =
   /^## Run it for years\n([^]*?)^### In Kubernetes\n([^]*?)^## /m.exec(readme) ?? [];
-const details = textOf("src/cli/README.md");
+const details = textOf("docs/operations.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */
 function commandsIn(page: string, text: string): readonly string[] {
@@ -41,9 +41,9 @@ describe("the documented commands for machines", () => {
   const [start = ""] = commandsIn(years, "quorate node");
 
   test("the systemd unit and the container start a member with the command in the README", () => {
-    const unit = textOf("src/cli/quorate.service").replaceAll(/\\\n\s*/g, "");
+    const unit = textOf("deploy/quorate.service").replaceAll(/\\\n\s*/g, "");
     expect(/^ExecStart=(.*)$/m.exec(unit)?.[1]).toBe(start);
-    const image = textOf("src/cli/Dockerfile").replaceAll(/\\\n#\s*/g, "");
+    const image = textOf("deploy/Dockerfile").replaceAll(/\\\n#\s*/g, "");
     const inContainer = `quorate ${/ docker run .* quorate:\S+ (.*)$/m.exec(image)?.[1]}`;
     expect(inContainer.replace("/data", "/var/lib/quorate")).toBe(start);
   });
@@ -126,6 +126,10 @@ describe("the documented commands for machines", () => {
       await launch("n1", "124");
       expect(await execute("quorate kv get greeting")).toBe("hello\n");
       await stop("n1");
+      expect(await execute(documented("start from volume snapshots"))).toContain("Next steps:");
+      await launch("n1", "124");
+      expect(await execute("quorate kv get greeting")).toBe("hello\n");
+      await stop("n1");
       wipe("n1");
       expect(await execute(documented("restore"))).toContain("or --insecure, as before");
       await launch("n1", "124");
@@ -163,7 +167,7 @@ class Pods {
     const names = words.flatMap((word) => /^(?:data-)?(quorate-\d)$/.exec(word)?.[1] ?? []);
     switch (verb) {
       case "apply":
-        if (words.includes("src/cli/kubernetes.yaml")) await this.#scale(this.#replicas);
+        if (words.includes("deploy/kubernetes.yaml")) await this.#scale(this.#replicas);
         break;
       case "scale":
         await this.#scale(Number(words.at(-1)));
@@ -254,7 +258,7 @@ describe("the documented commands for Kubernetes", () => {
   test(
     "a cluster of pods grows, shrinks, is upgraded and survives lost disks",
     async () => {
-      const manifest = textOf("src/cli/kubernetes.yaml");
+      const manifest = textOf("deploy/kubernetes.yaml");
       const pods = new Pods(await temporaryFolder(), await freeBasePort(10), manifest);
       const outputs: string[] = [];
       for (const command of commandsIn(kubernetes, "kubectl"))
@@ -302,7 +306,7 @@ describe("the documented commands for Kubernetes", () => {
     const { stdout: manifest } = await shell("sh", ["-c", edit], { cwd: root });
 
     const pods = new Pods(folder, await freeBasePort(10), manifest);
-    await pods.kubectl("kubectl apply --filename src/cli/kubernetes.yaml");
+    await pods.kubectl("kubectl apply --filename deploy/kubernetes.yaml");
     await pods.probe("readiness", "quorate-1");
     expect(manifest).not.toContain("--insecure");
   });

@@ -1,7 +1,7 @@
 /**
  * Makes the picture in the README, which shows a cluster after its leader was killed:
  *
- *     npm run build && PICTURE=test/dashboard/page.png npx vitest run test/dashboard/picture.test.ts
+ *     npm run build && PICTURE=docs/images/dashboard.png npx vitest run test/dashboard/picture.test.ts
  */
 
 import { chromium } from "playwright-core";

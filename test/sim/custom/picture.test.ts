@@ -1,7 +1,7 @@
 /**
  * Makes the picture in the README, which shows how `simulate` finds a bug in a state machine:
  *
- *     PICTURE=test/sim/custom/report.png npx vitest run test/sim/custom/picture.test.ts
+ *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/custom/picture.test.ts
  */
 
 import { mkdtemp, rm } from "node:fs/promises";

@@ -1,7 +1,7 @@
 # An image with the command "quorate". In the folder of package.json:
 #
 #   npm pack
-#   docker build --file src/cli/Dockerfile --tag quorate:0.1.0 .
+#   docker build --file deploy/Dockerfile --tag quorate:0.1.0 .
 #
 # This runs one member of a cluster. Its addresses are those of the machine:
 #
