@@ -7,10 +7,8 @@ import { Calls } from "../../src/client/calls.ts";
 import type { Accept } from "../../src/client/calls.ts";
 import type { ClientOptions, ReadCallOptions } from "../../src/client/options.ts";
 import { pause } from "../../src/kv/call-limit.ts";
-import { queryToArray } from "../../src/kv/keys/queries.ts";
-import { STORE_NAME } from "../../src/kv/name.ts";
+import { STORE_NAME } from "../../src/kv/command-codec.ts";
 import { machineQueryFrom } from "../../src/kv/queries.ts";
-import { changesQueryToArray } from "../../src/kv/watch/changes.ts";
 import type { Rng } from "../util/random.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */
@@ -42,10 +40,10 @@ export class AwkwardCalls extends Calls {
       pause(this.settings.clock, rng.below(MAX_DELAY_MS), options.signal);
     const query = machineQueryFrom(fields);
     let sent = fields;
-    if (query.type === "range") sent = queryToArray({ ...query, limit: rng.between(2, 8) });
+    if (query.type === "range") sent = { ...query, limit: rng.between(2, 8) };
     // A watch of all keys asks much more often.
     if (query.type === "changes" && rng.chance(query.text === "" ? 20_000 : 100_000)) {
-      sent = changesQueryToArray({ ...query, after: Number.MAX_SAFE_INTEGER });
+      sent = { ...query, after: Number.MAX_SAFE_INTEGER };
       await delay();
     }
     const value = await super.poll(sent, accept, options, timeline);

@@ -6,11 +6,10 @@
 
 import type { LogIndex } from "../../src/core/types.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
-import { FORMAT_VERSION } from "../../src/kv/format.ts";
-import { deepEqual } from "../util/deep-equal.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
-import type { KvOperation } from "./operation.ts";
+import { deepEqual } from "../util/deep-equal.ts";
 import { readingOf, textWrittenBy } from "./decoded-commands.ts";
+import type { KvOperation } from "./operation.ts";
 
 /** A decoded command in the log. */
 interface Copy {
@@ -87,7 +86,7 @@ export class OnceChecks {
 }
 
 function copyIn(payload: Uint8Array): Copy {
-  const { sessionCommand, command } = readingOf(payload, FORMAT_VERSION);
+  const { sessionCommand, command } = readingOf(payload, Infinity);
   if (sessionCommand?.type !== "command") return { name: undefined, value: undefined };
   return {
     name: `command ${sessionCommand.sequence} of session ${sessionCommand.sessionId} with key ${sessionCommand.sessionKey}`,

@@ -3,10 +3,9 @@
  * decoding of commands.
  */
 
-import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
-import type { KvResult } from "../../src/kv/results.ts";
 import type { NumberedCommand } from "../../src/client/session-command.ts";
+import type { Entry, LogIndex } from "../../src/core/types.ts";
+import type { KvCommand, KvResult } from "../../src/kv/command-codec.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 

@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
+import type { KvCommand, KvResult } from "../../src/kv/command-codec.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/jobs/commands.ts";
 import type { Expectation, KvOperation } from "../../src/kv/keys/operations.ts";
 import type {
@@ -21,7 +21,6 @@ import { refusalOf } from "../../src/kv/keys/transactions.ts";
 import { MAX_VALUE_LENGTH } from "../../src/kv/keys/values.ts";
 import type { KvValue } from "../../src/kv/keys/values.ts";
 import type { Moment } from "../../src/kv/moment.ts";
-import type { KvResult } from "../../src/kv/results.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";

@@ -20,7 +20,7 @@ import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../util/msgp
 import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
 
 const FORMAT = "quorate-backup";
-const VERSION = 2;
+const VERSION = 3;
 const HEADER_BYTES = 8;
 
 /** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */

@@ -1,13 +1,11 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
 import type { Calls } from "../client/calls.ts";
-import type { KvCommand } from "../kv/command-codec.ts";
+import type { KvCommand, KvResult } from "../kv/command-codec.ts";
 import { deleteDeadLetters, listDeadLetters, listJobs, listQueues } from "../kv/jobs/lists.ts";
 import { MAX_DEAD_LETTERS } from "../kv/jobs/pace.ts";
 import type { JobList, JobStatus, QueueStatus } from "../kv/jobs/queries.ts";
-import { storeCalls } from "../kv/name.ts";
-import { proposeCommand } from "../kv/propose.ts";
-import type { KvResult } from "../kv/results.ts";
+import { proposeCommand, storeCalls } from "../kv/propose.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";

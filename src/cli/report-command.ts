@@ -67,7 +67,6 @@ async function diagnosticsAt(
       connection.close();
     }
   } catch (error) {
-    // Members of older versions do not know this request.
     if (isRaftError(error)) return { error: describeFailure(error) };
     throw error;
   } finally {

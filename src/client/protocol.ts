@@ -22,7 +22,7 @@ import { ERROR_CODES, RaftError } from "../errors.ts";
 import type { LeaderHint, Outcome } from "../errors.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 8;
+export const PROTOCOL_VERSION: number = 9;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A single one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;

@@ -7,15 +7,15 @@ import type { Calls } from "../client/calls.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
+import { STORE_NAME } from "../kv/command-codec.ts";
 import { CoordinationCalls } from "../kv/coordination-calls.ts";
-import { STORE_NAME } from "../kv/name.ts";
 import { Feed } from "./feed.ts";
 import { Load } from "./load.ts";
 import { readLocks } from "./locks.ts";
-import { readQueues } from "./queues.ts";
 import { answerOf, knownMembers, stateMachineOf, viewOf } from "./members.ts";
 import type { Playground } from "./playground.ts";
 import { Probe } from "./probe.ts";
+import { readQueues } from "./queues.ts";
 import type { LockList, QueueState } from "./state.ts";
 import { Timeline, TIMELINE_MS } from "./timeline.ts";
 

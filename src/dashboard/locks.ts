@@ -2,7 +2,7 @@
 
 import type { CallOptions } from "../client/options.ts";
 import type { CoordinationCalls } from "../kv/coordination-calls.ts";
-import type { LockEntry } from "../kv/locks/locks.ts";
+import type { LockEntry } from "../kv/locks/queries.ts";
 import type { LockHolder, LockList, LockState } from "./state.ts";
 
 /** Maximum number of holders and waiting processes that are read at a time. */

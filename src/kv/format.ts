@@ -10,18 +10,10 @@ import { RaftError } from "../errors.ts";
 import type { LedCluster } from "../interfaces/leader-task.ts";
 import type { Table, Tables } from "../interfaces/tables.ts";
 import { decode, encode, naturalFrom } from "../util/msgpack.ts";
-
-/** The highest format version that this build supports. */
-export const FORMAT_VERSION = 4;
+import type { KvCommand } from "./command-codec.ts";
 
 /** Key of the only record. Without a record, the version is 1. */
 const KEY = "version";
-
-/** Raises the format version of the store to the next one. Only the leader sends it. */
-export interface FormatCommand {
-  readonly type: "format";
-  readonly version: number;
-}
 
 export class Format {
   /** The current version, at least 1. */
@@ -45,7 +37,7 @@ export class Format {
   }
 
   /** Returns the command that raises the version, if all members support the next one. */
-  commandDue({ formatVersion = 0 }: LedCluster): FormatCommand | undefined {
+  commandDue({ formatVersion = 0 }: LedCluster): KvCommand<"format"> | undefined {
     if (formatVersion <= this.version) return undefined;
     return { type: "format", version: this.version + 1 };
   }

@@ -28,7 +28,7 @@ export type { KvValue } from "./keys/values.ts";
 export type { Condition, Expectation, Expiry, KvOperation } from "./keys/operations.ts";
 export type { KvQuery, RangeOptions } from "./keys/queries.ts";
 export type { KvAnswer, KvEntry, KvOperationResult, VersionedValue } from "./keys/results.ts";
-export type { KvResult } from "./results.ts";
+export type { KvResult } from "./command-codec.ts";
 
 export type { CacheOptions, KvCache } from "./watch/cache.ts";
 export type { KvEvent } from "./watch/change-reader.ts";

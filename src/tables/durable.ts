@@ -36,7 +36,7 @@ import {
 import type { TableRecord } from "./records.ts";
 import type { TableChange, TableStore } from "./table-store.ts";
 
-const VERSION = 1;
+const VERSION = 2;
 /** Estimated size in bytes of a deleted record in memory. Other small changes come with a command of at least this size. */
 const MIN_RECORD_BYTES = 32;
 const CHECKSUM_BYTES = 4;

@@ -42,7 +42,7 @@ export async function openLevel(
       throw cannotLoad("level", cause);
     });
     await prepare();
-    // LevelDB takes a lock of its own, which excludes older versions. Within one process it compares only the names.
+    // LevelDB takes a lock of its own. Within one process it compares only the names.
     const settings = { ...(await sizesFor(path)), ...options };
     const database = new level.Level(await realpath(path), settings) as Database;
     await database.open();

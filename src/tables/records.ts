@@ -14,7 +14,7 @@ import { compareText } from "../util/text.ts";
 export type TableRecord = readonly [path: string, value: Uint8Array];
 
 const FORMAT = "quorate-tables";
-const VERSION = 1;
+const VERSION = 2;
 
 /** The last block. */
 const END = encode([]);

@@ -20,13 +20,13 @@
 
 import { randomUUID } from "node:crypto";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
-import { type Frame, frameOf } from "./frame.ts";
+import type { PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
 import type { Introduced, TcpContext } from "./peer-link.ts";
 import { nameIn, wrongCluster } from "./peers.ts";
-import { KEEP_ALIVE_MS, OLD_KEEP_ALIVE_MS } from "./tcp-limits.ts";
-import type { PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import { KEEP_ALIVE_MS } from "./tcp-limits.ts";
 
 const MAGIC = "quorate";
 
@@ -206,7 +206,7 @@ function introducedBy(fields: readonly string[]): Introduced {
   const [name = "", nodeId = "", clusterUid, address, version, interval, machine, run = ""] =
     fields;
   const formatVersion = Number(version);
-  const keepAliveMs = Number(interval ?? OLD_KEEP_ALIVE_MS);
+  const keepAliveMs = Number(interval);
   // The certificate proves only the name. Without this check, a member could act as a store of another member.
   const isOwnStore = name !== "" && nameIn(nodeId) === name && nodeId !== name;
   const isComplete = clusterUid !== undefined && address !== undefined;

@@ -33,7 +33,7 @@ import {
 import type { PeerMessage } from "../interfaces/transport.ts";
 
 /** Version of the message format. Members with different versions cannot communicate, so a handshake must compare it. */
-export const WIRE_VERSION = "7";
+export const WIRE_VERSION = "8";
 
 /** Id of the only Raft group. Messages contain it so that several groups can share a connection in the future. */
 const GROUP = 0;

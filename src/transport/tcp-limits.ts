@@ -33,9 +33,6 @@ export const HANDSHAKE_TIMEOUT_MS = 5000;
  */
 export const KEEP_ALIVE_MS = 1000;
 
-/** The same interval for older members, which do not announce it. */
-export const OLD_KEEP_ALIVE_MS = 5000;
-
 /** Maximum numbers of incoming connections. Together they leave a quarter of the files of the process to the storage. */
 export interface ConnectionLimits {
   /** Number of files and sockets that this process may have open. */

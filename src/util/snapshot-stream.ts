@@ -1,15 +1,17 @@
 /**
- * Writes snapshots as a stream of blocks, each with its length in front. Storage and network may split the stream at any
- * byte, so the reader accepts chunks of any size.
+ * Writes snapshots as a stream of blocks, each with its length and its CRC-32 in front. Storage and network may split the stream at
+ * any byte, so the reader accepts chunks of any size.
  */
 
+import { crc32 } from "node:zlib";
 import { isRaftError, RaftError } from "../errors.ts";
 import { decode } from "./msgpack.ts";
 
 /** Maximum size of a written chunk. */
 const CHUNK_BYTES = 64 * 1024;
 
-const LENGTH_BYTES = 4;
+const CHECKSUM_AT = 4;
+const PREFIX_BYTES = 8;
 
 /** Joins blocks to chunks of at most 64 KiB. Takes the next block only when its chunk is requested. */
 export async function* chunksOf(
@@ -18,8 +20,9 @@ export async function* chunksOf(
   let pieces: Uint8Array[] = [];
   let used = 0;
   for await (const block of blocks) {
-    const prefix = Buffer.allocUnsafe(LENGTH_BYTES);
+    const prefix = Buffer.allocUnsafe(PREFIX_BYTES);
     prefix.writeUInt32BE(block.length);
+    prefix.writeUInt32BE(crc32(block), CHECKSUM_AT);
     for (const piece of [prefix, block]) {
       for (let offset = 0; offset < piece.length;) {
         const taken = Math.min(piece.length - offset, CHUNK_BYTES - used);
@@ -46,13 +49,15 @@ export class BlockReader {
     this.#chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Returns the next block. Throws `RAFT_CORRUPT` if there is none. */
+  /** Returns the next block. Throws `RAFT_CORRUPT` if there is none, or if it was altered. */
   async read(): Promise<Uint8Array> {
-    await this.#fill(LENGTH_BYTES);
+    await this.#fill(PREFIX_BYTES);
     const length = this.#buffered.readUInt32BE();
-    await this.#fill(LENGTH_BYTES + length);
-    const block = this.#buffered.subarray(LENGTH_BYTES, LENGTH_BYTES + length);
-    this.#buffered = this.#buffered.subarray(LENGTH_BYTES + length);
+    await this.#fill(PREFIX_BYTES + length);
+    const block = this.#buffered.subarray(PREFIX_BYTES, PREFIX_BYTES + length);
+    if (crc32(block) !== this.#buffered.readUInt32BE(CHECKSUM_AT))
+      throw corrupt("a block with a wrong checksum");
+    this.#buffered = this.#buffered.subarray(PREFIX_BYTES + length);
     return block;
   }
 

@@ -1,8 +1,8 @@
 /**
  * Upgrades a cluster from an earlier commit to this checkout, one member at a time, while clients of both builds use it.
  *
- *     npm run test:upgrade                        from the commit that has introduced format versions
- *     COMMIT=9348aba npm run test:upgrade         from another one
+ *     npm run test:upgrade                        from the last commit
+ *     COMMIT=HEAD~5 npm run test:upgrade          from another one, such as the last release
  *
  * The test builds the earlier commit, which takes half a minute and needs the history of the repository and the npm registry. So it is
  * not a part of `npm test`.
@@ -21,11 +21,11 @@ import { isRaftError } from "../../src/errors.ts";
 import { KvClient } from "../../src/kv/client.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
 
-const commit = process.env["COMMIT"] ?? "9fe6fde";
+const commit = process.env["COMMIT"] ?? "HEAD";
 
 /** Calls of each client between two steps of the upgrade. */
 const CALLS = 200;
-/** Time in milliseconds until a client tries again to use a feature that the old members do not have. */
+/** Time in milliseconds until a client tries again to transfer the leadership. */
 const RETRY_MS = 50;
 const TIMEOUT_MS = 20 * 60_000;
 
@@ -50,8 +50,7 @@ class Repeated {
   readonly #ending = new AbortController();
   readonly #ended: Promise<void>;
 
-  /** `call` returns whether it has succeeded. Otherwise it is repeated after a while. */
-  constructor(call: (signal: AbortSignal) => Promise<boolean>) {
+  constructor(call: () => Promise<unknown>) {
     this.#ended = this.#repeat(call);
     // `step` and `end` report it.
     this.#ended.catch(() => undefined);
@@ -71,11 +70,11 @@ class Repeated {
     await this.#ended;
   }
 
-  async #repeat(call: (signal: AbortSignal) => Promise<boolean>): Promise<void> {
+  async #repeat(call: () => Promise<unknown>): Promise<void> {
     const { signal } = this.#ending;
     while (!signal.aborted) {
-      if (await call(signal)) this.calls += 1;
-      else await delay(RETRY_MS);
+      await call();
+      this.calls += 1;
     }
   }
 }
@@ -85,22 +84,13 @@ function counting(client: KvClient, key: string): Repeated {
   const counter = new Repeated(async () => {
     const { value } = await client.increment(key);
     expect(value).toBe(counter.calls + 1);
-    return true;
   });
   return counter;
 }
 
-/** Takes and releases a lock, as soon as all members support locks. */
+/** Takes and releases a lock. */
 function locking(client: KvClient): Repeated {
-  const locker = new Repeated(async () => {
-    try {
-      return await client.lock("door").run(() => true);
-    } catch (error) {
-      if (locker.calls === 0 && isRaftError(error, "RAFT_FORMAT_VERSION")) return false;
-      throw error;
-    }
-  });
-  return locker;
+  return new Repeated(() => client.lock("door").run(() => true));
 }
 
 /** Follows a counter, and checks that no increment is missing. */
@@ -150,18 +140,16 @@ test(
     const [oldClient, client] = clients;
     onTestFinished(() => Promise.all(clients.map((each) => each.close())).then(() => undefined));
     const counter = counting(client, "new");
-    const users = [counting(oldClient, "old"), counter];
+    const users = [counting(oldClient, "old"), counter, locking(client)];
     let total: number | undefined;
     const followed = follow(client, "new", () => total ?? Infinity);
-    const door = locking(client);
     for (const id of ids) {
       await Promise.all(users.map((user) => user.step()));
-      expect(door.calls).toBe(0);
       await before.member(id).stop();
       await after.launch(id);
     }
-    await Promise.all([...users, door].map((user) => user.step()));
-    await Promise.all([...users, door].map((user) => user.end()));
+    await Promise.all(users.map((user) => user.step()));
+    await Promise.all(users.map((user) => user.end()));
     total = counter.calls + 1;
     await client.increment("new");
     await followed;
@@ -169,14 +157,5 @@ test(
     const states: unknown[] = [];
     for (const id of ids) states.push(await keysOf(client, id));
     expect(states).toEqual(states.map(() => states[0]));
-
-    // The earlier build keeps the data that it does not understand.
-    const [id = ""] = ids;
-    await after.member(id).stop();
-    await before.launch(id).catch(() => undefined);
-    const { failure } = await before.member(id).exited;
-    expect(failure).toMatchObject({ code: "RAFT_FORMAT_VERSION" });
-    await after.launch(id);
-    expect(await keysOf(client, id)).toEqual(states[0]);
   },
 );

@@ -10,6 +10,7 @@ import { KvClient } from "../../src/kv/client.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
 import { saga } from "../../src/kv/jobs/saga.ts";
 import type { LockMode } from "../../src/kv/locks/commands.ts";
+import { storeCalls } from "../../src/kv/propose.ts";
 import {
   clusterArguments,
   endpointsFrom,
@@ -20,7 +21,6 @@ import {
   quorate,
   untilLed,
 } from "./support.ts";
-import { storeCalls } from "../../src/kv/name.ts";
 
 /** The members, by their ids. */
 let addresses: ReadonlyMap<string, string>;

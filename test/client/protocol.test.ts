@@ -117,7 +117,7 @@ test("a frame of responses is rejected if its version, size, number of items or 
 });
 
 test("an error with an unknown code is decoded as RAFT_INTERNAL with its outcome", () => {
-  const frame = encode([8, [[1, 5, "RAFT_FROM_TOMORROW", "text", "unknown", null]]]);
+  const frame = encode([9, [[1, 5, "RAFT_FROM_TOMORROW", "text", "unknown", null]]]);
   expect(decodeResponses(frame)).toMatchObject([
     { id: 5, error: { code: "RAFT_INTERNAL", outcome: "unknown" } },
   ]);
@@ -155,7 +155,7 @@ function done(number: number, bytes: number): ClientResponse {
 }
 
 function frameOf(...fields: readonly unknown[]): Uint8Array {
-  return encode([8, ...fields]);
+  return encode([9, ...fields]);
 }
 
 function expectRefusal(action: () => unknown): void {

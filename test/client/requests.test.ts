@@ -1,12 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encode } from "../../src/util/msgpack.ts";
-import { isRaftError } from "../../src/errors.ts";
-import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import { MAX_CLIENT_FRAME_BYTES } from "../../src/client/protocol.ts";
-import { queryFrom, queryToArray } from "../../src/kv/keys/queries.ts";
 import { decodeRequests, encodeRequests } from "../../src/client/requests.ts";
-import type { RequestBody, ClientRequest } from "../../src/client/requests.ts";
+import type { ClientRequest, RequestBody } from "../../src/client/requests.ts";
+import { encodeSessionCommand } from "../../src/client/session-command.ts";
+import { isRaftError } from "../../src/errors.ts";
+import { encode } from "../../src/util/msgpack.ts";
 import { range } from "../kv/support/histories.ts";
 import { rawFrame, requestFrame } from "../kv/support/request-frame.ts";
 
@@ -43,7 +42,7 @@ const sent: fc.Arbitrary<Sent> = fc.oneof(
     };
   }),
   fc
-    .tuple(fc.constantFrom("read", "lease-read", "local-read", "members"), range.map(queryToArray))
+    .tuple(fc.constantFrom("read", "lease-read", "local-read", "members"), range)
     .map(([type, query]): Sent => {
       return { body: { type, query: encode(query) }, request: (id) => ({ type, id, query }) };
     }),
@@ -147,25 +146,6 @@ test("a query is rejected if it is larger than 16 KiB, or if references make it 
   const tree = Uint8Array.from([0xdc, 0, levels.length, ...levels.flat()]);
   for (const kind of [1, 3]) {
     expectRefusal(() => decodeRequests(rawFrame([{ kind, id: 1, body: tree }])));
-  }
-});
-
-test("queries are decoded to the same values, and invalid ones throw RAFT_INVALID_COMMAND", () => {
-  fc.assert(
-    fc.property(range, (query) => {
-      expect(queryFrom(queryToArray(query))).toEqual(query);
-    }),
-  );
-  for (const wrong of [
-    [0],
-    [0, ""],
-    [0, "k", 1],
-    [1, 1, null, 1, false],
-    [1, null, null, 0, false],
-  ]) {
-    expect(() => queryFrom(wrong)).toThrow(
-      expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
-    );
   }
 });
 

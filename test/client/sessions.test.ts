@@ -1,14 +1,14 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
+import type { SessionResult } from "../../src/client/session-result.ts";
+import { withSessions } from "../../src/client/sessions.ts";
+import type { LoggedResult, SessionOptions } from "../../src/client/sessions.ts";
+import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { encodeCommand } from "../../src/kv/command-codec.ts";
+import type { KvResult } from "../../src/kv/command-codec.ts";
 import { KvMachine } from "../../src/kv/machine.ts";
 import { kvStore } from "../../src/kv/store.ts";
-import { withSessions } from "../../src/client/sessions.ts";
-import type { KvResult } from "../../src/kv/results.ts";
-import type { LoggedResult, SessionOptions } from "../../src/client/sessions.ts";
-import type { SessionResult } from "../../src/client/session-result.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
 import { command, range, sample } from "../kv/support/histories.ts";
 

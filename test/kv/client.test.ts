@@ -512,8 +512,8 @@ describe("writes that are sent again", () => {
     cluster.apply(held.command);
     held.handler.completed(held.requestId, cluster.index, {
       type: "applied",
-      index: 3,
-      result: { status: "great" },
+      index: 0,
+      result: { status: "ok" },
     });
 
     expect((await outcome(clock, call)).value).toBe(1);
@@ -532,8 +532,8 @@ test("a redirect in an invalid frame does not make the client leave the next nod
   first?.handler.failed(first.requestId, rejection("RAFT_NOT_LEADER", "n1 leads no more"));
   second?.handler.completed(second.requestId, cluster.index, {
     type: "applied",
-    index: 3,
-    result: { status: "great" },
+    index: 0,
+    result: { status: "ok" },
   });
   await outcome(clock, calls);
 
@@ -866,7 +866,6 @@ describe("back-pressure", () => {
 
   test("a client keeps its lease although it always has as many unfinished calls as it may", async () => {
     const { clock, cluster, client } = setUp({ maxPending: 50, maxInFlight: 10 });
-    cluster.raiseFormat();
     const lease = await outcome(clock, client.grantLease());
     cluster.script.push(...Array.from({ length: 1000 }, () => "hold" as const));
     const write = (): unknown => client.put("k", "v").then(write, () => undefined);

@@ -1,223 +1,398 @@
+/** Tests of the declarations of all commands and queries: their bytes, their rules, and their format versions. */
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encode } from "../../src/util/msgpack.ts";
-import { decodeCommand, encodeCommand } from "../../src/kv/command-codec.ts";
-import { FORMAT_VERSION } from "../../src/kv/format.ts";
+import {
+  commands,
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+  versionIn,
+} from "../../src/kv/command-codec.ts";
+import type { CommandType, KvCommand } from "../../src/kv/command-codec.ts";
 import { KvMachine } from "../../src/kv/machine.ts";
-import { MAX_KEY_LENGTH } from "../../src/kv/keys/values.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
+import { machineQueryFrom } from "../../src/kv/queries.ts";
+import { encode } from "../../src/util/msgpack.ts";
 import { command } from "./support/histories.ts";
-import { formatCommands } from "./support/test-store.ts";
 
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-const from = (text: string): Uint8Array =>
-  new Uint8Array(Buffer.from(text.replaceAll(" ", ""), "hex"));
-const PUT_K_V = "01 0001 6b 00 00000001 76";
+const from = (hex: string): Uint8Array =>
+  new Uint8Array(Buffer.from(hex.replaceAll(" ", ""), "hex"));
 
-test.each<[string, KvCommand, string]>([
-  ["get", { type: "get", key: "k" }, "00 0001 6b"],
-  ["put a text", { type: "put", key: "k", value: "v" }, PUT_K_V],
-  ["put a number", { type: "put", key: "ü", value: -1.5 }, "01 0002 c3bc 01 bff8000000000000"],
-  ["put bytes", { type: "put", key: "k", value: Uint8Array.of(7) }, "01 0001 6b 02 00000001 07"],
-  ["delete", { type: "delete", key: "k" }, "02 0001 6b"],
-  [
-    "delete with the previous value as result",
-    { type: "delete", key: "k", previous: true },
-    "82 0001 6b",
+const put = { type: "put", key: "k", value: "v" } as const;
+const get = { type: "get", key: "k" } as const;
+const absent = { key: "k", expected: { type: "absent" } } as const;
+const worker = { lease: 5, request: 2 };
+const grant = { type: "grant-lease", ttlMs: 2_000, host: "h", process: 1, wallTime: 9 } as const;
+const acquire = {
+  type: "acquire",
+  name: "l",
+  ...worker,
+  mode: "read",
+  permits: 4,
+  wait: true,
+} as const;
+const enqueue = { type: "enqueue", queue: "q", id: "i", data: "{}" } as const;
+const finish = { type: "finish", ...worker } as const;
+const settings = {
+  maxAttempts: 5,
+  baseMs: 1,
+  maxMs: 2,
+  maxRunning: 3,
+  maxPerSecond: 6,
+  timeoutMs: 4,
+};
+const schedule = {
+  cron: "c",
+  timeZone: "z",
+  queue: "q",
+  data: "1",
+  overlap: "skip",
+  catchUpMs: 7,
+} as const;
+
+/** The compiler asks for an example of each new type of command. */
+const EXAMPLES: {
+  readonly [Type in CommandType]: readonly (readonly [KvCommand<Type>, bytes: string])[];
+} = {
+  format: [[{ type: "format", version: 2 }, "00 92 a6666f726d6174 02"]],
+  get: [[get, "00 92 a3676574 a16b"]],
+  put: [
+    [put, "02 0001 6b 00000001 76"],
+    [{ ...put, key: "ü", value: Uint8Array.of(7) }, "03 0002 c3bc 00000001 07"],
+    [
+      { ...put, value: -1.5, ttlMs: 300 },
+      "00 96 a3707574 a16bcbbff8000000000000d40000cd012cd40000",
+    ],
+    [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
   ],
-  [
-    "compare-and-set that deletes the key",
-    { type: "compare-and-set", key: "k", expected: { type: "index", index: 9 }, value: undefined },
-    "03 0001 6b 02 4022000000000000 03",
+  delete: [[{ type: "delete", key: "k", previous: true }, "00 93 a664656c657465 a16bc3"]],
+  "compare-and-set": [
+    [
+      { type: "compare-and-set", ...absent, value: "", ttlMs: 1 },
+      "00 97 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000",
+    ],
+    [
+      { type: "compare-and-set", key: "k", expected: { type: "index", index: 9 } },
+      "00 97 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000",
+    ],
+    [
+      { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: 2 },
+      "00 97 af636f6d706172652d616e642d736574 a16b92a576616c75650102d40000d40000d40000",
+    ],
   ],
-  [
-    "compare-and-set that creates the key",
-    { type: "compare-and-set", key: "k", expected: { type: "absent" }, value: "" },
-    "03 0001 6b 00 00 00000000",
+  append: [[{ type: "append", key: "k", value: "v" }, "00 94 a6617070656e64 a16ba176d40000"]],
+  increment: [[{ type: "increment", key: "k", by: -1 }, "00 93 a9696e6372656d656e74 a16bff"]],
+  transaction: [
+    [
+      { type: "transaction", when: [absent], then: [put], else: [get] },
+      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749196a3707574a16ba176d40000d40000d400009192a3676574a16b",
+    ],
   ],
-  [
-    "compare-and-set that replaces the value",
-    { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: "v" },
-    "03 0001 6b 01 01 3ff0000000000000 00 00000001 76",
+  "grant-lease": [[grant, "00 95 ab6772616e742d6c65617365 cd07d0a1680109"]],
+  "renew-lease": [
+    [{ type: "renew-lease", lease: 7, lowestRequest: 2 }, "01 93 ab72656e65772d6c65617365 0702"],
   ],
-  ["append", { type: "append", key: "k", value: "v" }, "04 0001 6b 00 00000001 76"],
-  ["increment", { type: "increment", key: "k", by: -1 }, "05 0001 6b bff0000000000000"],
-  [
-    "a transaction without conditions",
-    { type: "transaction", when: [], then: [{ type: "put", key: "k", value: "v" }], else: [] },
-    `06 0001 ${PUT_K_V}`,
+  "end-lease": [[{ type: "end-lease", lease: 7 }, "00 92 a9656e642d6c65617365 07"]],
+  tick: [[{ type: "tick" }, "00 91 a47469636b"]],
+  acquire: [[acquire, "00 97 a761637175697265 a16c0502a47265616404c3"]],
+  release: [[{ type: "release", name: "l", ...worker }, "00 94 a772656c65617365 a16c0502"]],
+  enqueue: [
+    [
+      { ...enqueue, key: "k", priority: "high", delayMs: 300 },
+      "00 98 a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000",
+    ],
+    [{ ...enqueue, at: 5 }, "00 98 a7656e7175657565 a171a169a27b7dd40000d40000d4000005"],
   ],
-  ["format", { type: "format", version: 2 }, "07 91 02"],
-  [
-    "put a key with a TTL",
-    { type: "put", key: "k", value: "v", ttlMs: 300 },
-    "08 0001 6b 00 000000000000012c 00 00000001 76",
+  publish: [
+    [{ type: "publish", topic: "t", id: "i", data: "1" }, "00 94 a77075626c697368 a174a169a131"],
   ],
-  [
-    "put a key that belongs to a lease",
-    { type: "put", key: "k", value: "v", previous: true, lease: { id: 7 } },
-    "88 0001 6b 01 0000000000000007 00 00000001 76",
+  "configure-queue": [
+    [
+      { type: "configure-queue", queue: "q", ...settings },
+      "00 98 af636f6e6669677572652d7175657565 a171050102030604",
+    ],
   ],
-  [
-    "compare-and-set of a key with a TTL",
-    { type: "compare-and-set", key: "k", expected: { type: "absent" }, value: 1, ttlMs: 1 },
-    "09 0001 6b 00 0000000000000001 00 01 3ff0000000000000",
+  "pause-queue": [
+    [{ type: "pause-queue", queue: "q", isPaused: true }, "00 93 ab70617573652d7175657565 a171c3"],
   ],
-  ["tick", { type: "tick" }, "0a 90"],
-  [
-    "grant-lease",
-    { type: "grant-lease", ttlMs: 2_000, host: "h", process: 1, wallTime: 0 },
-    "0c 94 cd07d0 a168 01 00",
+  work: [[{ type: "work", ...worker, queue: "q", concurrency: 10 }, "00 95 a4776f726b 0502a1710a"]],
+  record: [
+    [{ type: "record", ...worker, claim: 7, progress: "[]" }, "00 95 a67265636f7264 050207a25b5d"],
   ],
-  ["renew-lease", { type: "renew-lease", lease: 7, lowestRequest: 2 }, "0d 92 07 02"],
-  ["end-lease", { type: "end-lease", lease: 7 }, "0e 91 07"],
-  [
-    "acquire",
-    {
-      type: "acquire",
-      name: "l",
-      lease: 7,
-      request: 1,
-      mode: "write",
-      permits: undefined,
-      wait: true,
-    },
-    "0f 96 a16c 07 01 a57772697465 c0 c3",
+  finish: [
+    [
+      { ...finish, ends: [{ type: "done", claim: 7, operations: [get] }] },
+      "00 94 a666696e697368 05029193a4646f6e65079192a3676574a16b",
+    ],
+    [
+      { ...finish, ends: [{ type: "failed", claim: 7, reason: "r" }] },
+      "00 94 a666696e697368 05029193a66661696c656407a172",
+    ],
+    [
+      { ...finish, ends: [{ type: "dead", claim: 7, reason: "r", isFinal: true }] },
+      "00 94 a666696e697368 05029194a46465616407a172c3",
+    ],
+    [
+      {
+        ...finish,
+        ends: [
+          { type: "undone", claim: 7 },
+          { type: "returned", claim: 8 },
+        ],
+      },
+      "00 94 a666696e697368 05029292a6756e646f6e650792a872657475726e656408",
+    ],
   ],
-  ["release", { type: "release", name: "l", lease: 7, request: 1 }, "10 93 a16c 07 01"],
-  [
-    "a transaction with a condition",
-    {
-      type: "transaction",
-      when: [{ key: "k", expected: { type: "absent" } }],
-      then: [{ type: "put", key: "k", value: "v" }],
-      else: [{ type: "get", key: "k" }],
-    },
-    `0b 0001 0001 6b 00 0001 ${PUT_K_V} 0001 00 0001 6b`,
+  leave: [[{ type: "leave", ...worker }, "00 93 a56c65617665 0502"]],
+  redrive: [[{ type: "redrive", queue: "q", id: "i" }, "00 93 a772656472697665 a171a169"]],
+  "delete-job": [
+    [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
   ],
-])("the encoding of a command never changes: %s", (_, what, bytes) => {
-  expect(hex(encodeCommand(what))).toBe(bytes.replaceAll(" ", ""));
-  expect(decodeCommand(from(bytes), FORMAT_VERSION)).toEqual(what);
+  "delete-dead-letters": [
+    [
+      { type: "delete-dead-letters", queue: "q", withProgress: false, after: 7, until: 9 },
+      "00 95 b364656c6574652d646561642d6c657474657273 a171c20709",
+    ],
+  ],
+  subscribe: [
+    [
+      { type: "subscribe", topic: "t", queue: "q", isSubscribed: true },
+      "00 94 a9737562736372696265 a174a171c3",
+    ],
+  ],
+  "set-schedule": [
+    [
+      { type: "set-schedule", name: "s", ...schedule },
+      "00 98 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007",
+    ],
+  ],
+  "delete-schedule": [
+    [{ type: "delete-schedule", name: "s" }, "00 92 af64656c6574652d7363686564756c65 a173"],
+  ],
+  clock: [
+    [
+      { type: "clock", time: 1, steps: [{ name: "s", revision: 2, occurrence: 3, next: 4 }] },
+      "00 93 a5636c6f636b 019194a173020304",
+    ],
+  ],
+};
+const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES).flat();
+
+test.each(examples)("the encoding of a command never changes: %j", (example, bytes) => {
+  expect(new Uint8Array(encodeCommand(example))).toEqual(from(bytes));
+  expect(decodeCommand(from(bytes), FORMAT_VERSION)).toEqual(example);
 });
 
-test("a command is decoded to the same value, even from a part of a larger array", () => {
-  fc.assert(
-    fc.property(command, fc.nat(20), (what, offset) => {
-      const around = new Uint8Array([...new Uint8Array(offset), ...encodeCommand(what), 0xff]);
-      const found = decodeCommand(around.subarray(offset, -1), FORMAT_VERSION);
-      // JSON does not distinguish -0 from 0, and neither do commands.
-      expect(JSON.stringify(found)).toBe(JSON.stringify(what));
-    }),
-    { numRuns: 500 },
+/** Commands do not distinguish -0 from 0, and neither does JSON. */
+function plain(value: unknown): unknown {
+  return JSON.parse(
+    JSON.stringify(value, (_, each: unknown) => (each instanceof Uint8Array ? [...each] : each)),
   );
-});
+}
 
-test("a truncated command, or one with an additional byte, is not decoded", () => {
+test("a command is decoded to the same value from a part of a larger array, unless it is cut or extended", () => {
+  const any = fc.oneof(command, fc.constantFrom(...examples.map(([example]) => example)));
   fc.assert(
-    fc.property(command, (what) => {
-      const bytes = encodeCommand(what);
-      for (let end = 0; end < bytes.length; end += 1) {
-        expect(decodeCommand(bytes.subarray(0, end), FORMAT_VERSION)).toBeUndefined();
-      }
-      expect(
-        decodeCommand(Buffer.concat([bytes, Uint8Array.of(0)]), FORMAT_VERSION),
-      ).toBeUndefined();
+    fc.property(any, fc.nat(20), (given, offset) => {
+      const around = new Uint8Array([...new Uint8Array(offset), ...encodeCommand(given), 0]);
+      const decoded = (end: number) => decodeCommand(around.subarray(offset, end), FORMAT_VERSION);
+      expect(plain(decoded(around.length - 1))).toEqual(plain(given));
+      expect(decoded(around.length)).toBeUndefined();
+      for (let end = offset; end < around.length - 1; end += 1)
+        expect(decoded(end)).toBeUndefined();
     }),
-  );
-});
-
-test("a command is invalid in a format version that does not have its code", () => {
-  const operation = { type: "get", key: "k" } as const;
-  for (const what of [
-    operation,
-    { type: "transaction", when: [], then: [operation], else: [] },
-    { type: "format", version: 2 },
-  ] as const) {
-    // Version 1 is the first one with commands.
-    expect(decodeCommand(encodeCommand(what), 0)).toBeUndefined();
-    expect(decodeCommand(encodeCommand(what), 2)).toEqual(what);
-  }
-  for (const what of [
-    { type: "put", key: "k", value: "v", ttlMs: 1 },
-    { type: "compare-and-set", key: "k", expected: { type: "absent" }, value: 1, ttlMs: 1 },
-    { type: "tick" },
-    { type: "transaction", when: [], then: [], else: [operation] },
-  ] as const) {
-    expect(decodeCommand(encodeCommand(what), 1)).toBeUndefined();
-    expect(decodeCommand(encodeCommand(what), 2)).toEqual(what);
-  }
-});
-
-test.each<[string, string]>([
-  ["an empty key", "01 0000 00 00000001 76"],
-  ["a key that is too long", `00 0401 ${"61".repeat(MAX_KEY_LENGTH + 1)}`],
-  ["no value", "01 0001 6b 03"],
-  ["a value of an unknown type", "01 0001 6b 04"],
-  ["the number NaN", "01 0001 6b 01 7ff8000000000000"],
-  ["an infinite number", "01 0001 6b 01 7ff0000000000000"],
-  ["an append of a number", "04 0001 6b 01 3ff0000000000000"],
-  ["an increment by a fraction", "05 0001 6b 3fe0000000000000"],
-  ["an expectation of an unknown type", "03 0001 6b 03 03"],
-  ["a transaction in a transaction", "06 0001 06 0000"],
-  ["a transaction of 1025 operations", `06 0401 ${"00 0001 6b".repeat(1025)}`],
-  [
-    "a transaction of 1025 conditions and operations",
-    `0b 0001 0001 6b 00 0400 ${"00 0001 6b".repeat(1024)} 0000`,
-  ],
-  ["an operation of an unknown type", "3f 0001 6b"],
-  ["a TTL of 0", "08 0001 6b 00 0000000000000000 00 00000001 76"],
-  ["a TTL of more than 100 years", "08 0001 6b 00 000003e800000000 00 00000001 76"],
-  ["an expiry of an unknown type", "08 0001 6b 02 0000000000000001 00 00000001 76"],
-  ["a TTL of a key that is deleted", "09 0001 6b 00 0000000000000001 00 03"],
-  ["a delete with a TTL", "0a 0001 6b 00 0000000000000001"],
-  ["a format without a version", "07"],
-  ["a format whose version is a text", "07 91 a132"],
-  ["a text that ends too early", "01 0001 6b 00 ffffffff 76"],
-  ["a command in the former MessagePack format", hex(encode([1, "k", "v"]))],
-  ["no bytes", ""],
-])("a log entry with %s gets the result invalid-command", (_, bytes) => {
-  expect(decodeCommand(from(bytes), FORMAT_VERSION)).toBeUndefined();
-  const entries = [...formatCommands.map(encodeCommand), from(bytes)].map((payload, at) => ({
-    index: at + 1,
-    term: 1,
-    time: 1,
-    payload,
-  }));
-  expect(new KvMachine().apply(entries)).toEqual([
-    ...formatCommands.map(() => ({ status: "ok", previous: undefined })),
-    { status: "invalid-command", previous: undefined },
-  ]);
-});
-
-test.each<[string, unknown]>([
-  ["of an unknown type", { type: "put-it", key: "k" }],
-  ["without a key", { type: "get" }],
-  ["with an empty key", { type: "get", key: "" }],
-  ["with a lone surrogate", { type: "put", key: "k", value: "\ud800" }],
-  ["without a value", { type: "put", key: "k" }],
-  ["with NaN", { type: "put", key: "k", value: NaN }],
-  ["with an expectation without a type", { type: "compare-and-set", key: "k", expected: {} }],
-  ["with a TTL that is a text", { type: "put", key: "k", value: "v", ttlMs: "1" }],
-  [
-    "with both a TTL and a lease",
-    { type: "put", key: "k", value: "v", ttlMs: 1, lease: { id: 1 } },
-  ],
-  ["with a lease without an id", { type: "put", key: "k", value: "v", lease: {} }],
-  [
-    "that deletes a key and has a TTL",
-    { type: "compare-and-set", key: "k", expected: { type: "absent" }, ttlMs: 1 },
-  ],
-  [
-    "with a transaction in a transaction",
-    { type: "transaction", when: [], then: [{ type: "transaction" }], else: [] },
-  ],
-])("encodeCommand throws RAFT_INVALID_COMMAND for a command %s", (_, what) => {
-  expect(() => encodeCommand(what as KvCommand)).toThrow(
-    expect.objectContaining({ code: "RAFT_INVALID_COMMAND", outcome: "rejected" }),
+    { numRuns: 300 },
   );
 });
 
 test("a command does not keep the sign of zero, because a snapshot would lose it", () => {
-  const bytes = encodeCommand({ type: "put", key: "k", value: -0 });
-  expect(decodeCommand(bytes, 1)).toEqual({ type: "put", key: "k", value: 0 });
+  expect(decodeCommand(encodeCommand({ ...put, value: -0 }), 1)).toEqual({ ...put, value: 0 });
+});
+
+/** The order of the fields is that of the declaration, and none is left out, so that `packed` can encode them without the rules. */
+const fullPut = { ...put, previous: undefined, ttlMs: undefined, lease: undefined };
+const fullSet = {
+  type: "compare-and-set",
+  ...absent,
+  value: 1,
+  previous: undefined,
+  ttlMs: undefined,
+  lease: undefined,
+};
+const fullEnqueue = {
+  ...enqueue,
+  key: undefined,
+  priority: undefined,
+  delayMs: undefined,
+  at: undefined,
+};
+const transaction = { type: "transaction", when: [], then: [], else: [] };
+const done = (count: number) => ({
+  type: "done",
+  claim: 1,
+  operations: Array.from({ length: count }, () => get),
+});
+
+function packed(value: unknown): unknown {
+  const isNested = typeof value === "object" && value !== null && !(value instanceof Uint8Array);
+  return isNested ? Object.values(value).map(packed) : value;
+}
+
+const entryOf = (given: object): Uint8Array =>
+  Buffer.concat([Uint8Array.of(0), encode(packed(given))]);
+
+async function resultOf(payload: Uint8Array): Promise<string | undefined> {
+  const [result] = await new KvMachine().apply([{ index: 1, term: 1, time: 1, payload }]);
+  return result?.status;
+}
+
+test("the commands from which the invalid ones are derived are valid", () => {
+  for (const valid of [
+    fullPut,
+    fullSet,
+    fullEnqueue,
+    transaction,
+    grant,
+    acquire,
+    { ...finish, ends: [done(1)] },
+  ])
+    expect(decodeCommand(entryOf(valid), FORMAT_VERSION)).toEqual(valid);
+});
+
+test.each<[problem: string, command: object]>([
+  ["the type of the command must be one of format, get, put", { type: "put-it", key: "k" }],
+  ["a key must be a non-empty string, not undefined", { type: "get" }],
+  ['a key must be a non-empty string, not ""', { ...get, key: "" }],
+  ["a key must have at most 1024 characters, not 1025", { ...get, key: "k".repeat(1_025) }],
+  ["a value must be a string, a number or bytes, not undefined", { ...fullPut, value: undefined }],
+  ["a value must be a string, a number or bytes, not true", { ...fullPut, value: true }],
+  ["a value must have at most 1048576 bytes", { ...fullPut, value: new Uint8Array(2 ** 20 + 1) }],
+  ["a number must be finite, not NaN", { ...fullPut, value: NaN }],
+  ["a number must be finite, not Infinity", { ...fullPut, value: Infinity }],
+  ["ttlMs must be a whole number from 1 to 3153600000000, not 0", { ...fullPut, ttlMs: 0 }],
+  ["ttlMs must be", { ...fullPut, ttlMs: 2 ** 42 }],
+  ["ttlMs must be", { ...fullPut, ttlMs: "1" }],
+  ["ttlMs must be", { ...fullPut, ttlMs: null }],
+  ["the id of the lease must be", { ...fullPut, lease: {} }],
+  ["either ttlMs or a lease", { ...fullPut, ttlMs: 1, lease: { id: 1 } }],
+  ["the type of expected must be one of absent, value, index", { ...fullSet, expected: {} }],
+  ["a key without a value cannot expire", { ...fullSet, value: undefined, ttlMs: 1 }],
+  [
+    "only a string or bytes can be appended",
+    { type: "append", key: "k", value: 1, previous: true },
+  ],
+  ["by must be a safe integer", { type: "increment", key: "k", by: 0.5 }],
+  ['version must be a whole number of at least 1, not "2"', { type: "format", version: "2" }],
+  ["then[0]: the type of the item must be", { ...transaction, then: [transaction] }],
+  [
+    "else[1]: a key can have either",
+    { ...transaction, else: [get, { ...fullPut, ttlMs: 1, lease: { id: 1 } }] },
+  ],
+  ["then must be a list of at most 1024 items", { ...transaction, then: done(1_025).operations }],
+  [
+    "at most 1024 conditions and operations, not 1025",
+    { ...transaction, when: [absent], then: done(1_024).operations },
+  ],
+  ["ttlMs must be a whole number from 2000 to 86400000, not 1999", { ...grant, ttlMs: 1_999 }],
+  ["ttlMs must be", { ...grant, ttlMs: 86_400_001 }],
+  ["host must be", { ...grant, host: "h".repeat(256) }],
+  ["process must be", { ...grant, process: -1 }],
+  ["lease must be", { type: "renew-lease", lease: 0, lowestRequest: 3 }],
+  ["lowestRequest must be", { type: "renew-lease", lease: 5, lowestRequest: 0 }],
+  ["name must be a text of 1 to 1024 characters", { ...acquire, name: "" }],
+  ["name must be", { ...acquire, name: "l".repeat(1_025) }],
+  ["request must be", { ...acquire, request: 0 }],
+  ["request must be", { ...acquire, request: Number.MAX_SAFE_INTEGER }],
+  ['mode must be "read" or "write", not "rw"', { ...acquire, mode: "rw" }],
+  ["permits must be", { ...acquire, permits: 0 }],
+  ["wait must be", { ...acquire, wait: 1 }],
+  ["queue must be", { ...fullEnqueue, queue: "\0" }],
+  ["id must be", { ...fullEnqueue, id: "" }],
+  ["data must be JSON text of at most 16384 bytes", { ...fullEnqueue, data: "ü".repeat(8_193) }],
+  ["priority must be", { ...fullEnqueue, priority: "urgent" }],
+  ["delayMs must be", { ...fullEnqueue, delayMs: 2 ** 42 }],
+  ["at must be", { ...fullEnqueue, at: 0.5 }],
+  ["either delayMs or at", { ...fullEnqueue, delayMs: 1, at: 1 }],
+  ["topic must be", { type: "publish", topic: "\0", id: "i", data: "1" }],
+  ["maxRunning must be", { type: "configure-queue", queue: "q", ...settings, maxRunning: 0 }],
+  ["concurrency must be", { type: "work", ...worker, queue: "q", concurrency: 1_001 }],
+  ["ends[0]: the type of the item must be", { ...finish, ends: [{ type: "over", claim: 1 }] }],
+  [
+    "ends[0]: reason must be",
+    { ...finish, ends: [{ type: "failed", claim: 1, reason: "r".repeat(1_001) }] },
+  ],
+  [
+    "ends must be a list of at most 1000 items",
+    { ...finish, ends: Array<unknown>(1_001).fill(done(0)) },
+  ],
+  ["at most 1024 conditions and operations, not 1025", { ...finish, ends: [done(1_024), done(1)] }],
+])("clients and members refuse the invalid command %#: %s", async (problem, given) => {
+  expect(() => encodeCommand(given as KvCommand)).toThrow(
+    expect.objectContaining({
+      code: "RAFT_INVALID_COMMAND",
+      outcome: "rejected",
+      message: expect.stringContaining(problem),
+    }),
+  );
+  expect(await resultOf(entryOf(given))).toBe("invalid-command");
+});
+
+test.each([
+  { ...put, key: "\ud800" },
+  { ...put, value: "\ud800" },
+  { ...acquire, name: "\ud800" },
+  { ...enqueue, key: "\ud800" },
+])("a client refuses the lone surrogate in %j, because the log would change it", (given) => {
+  expect(() => encodeCommand(given)).toThrow("lone surrogate");
+});
+
+test.each<[string, Uint8Array]>([
+  ["no bytes", from("")],
+  ["an unknown kind", from("04 92 a3676574 a16b")],
+  ["an additional field", entryOf({ ...get, more: 1 })],
+  ["a missing optional field", entryOf({ type: "delete", key: "k" })],
+  ["a map instead of the array", Buffer.concat([Uint8Array.of(0), encode(get)])],
+  ["a type that every object has", entryOf({ type: "constructor" })],
+  ["a plain put with an empty key", from("02 0000 00000001 76")],
+  [
+    "a plain put with a value that is too long",
+    from(`03 0001 6b 00100001 ${"00".repeat(2 ** 20 + 1)}`),
+  ],
+])("a log entry with %s gets the result invalid-command", async (_, payload) => {
+  expect(await resultOf(payload)).toBe("invalid-command");
+});
+
+test("a command is invalid before its format version", () => {
+  expect(decodeCommand(encodeCommand(get), 0)).toBeUndefined();
+});
+
+test("a new operation needs its format version, also in a transaction and at the end of a job", () => {
+  const next = { ...commands, touch: { ...commands.get, since: 2 } };
+  const versionOf = (given: object): number => versionIn(next, given as KvCommand);
+  const touch = { type: "touch", key: "k" };
+  expect(versionOf({ ...transaction, then: [get] })).toBe(1);
+  expect(versionOf(touch)).toBe(2);
+  expect(versionOf({ ...transaction, else: [touch, get] })).toBe(2);
+  expect(versionOf({ ...finish, ends: [{ ...done(0), operations: [touch] }] })).toBe(2);
+});
+
+test.each([
+  ["k"],
+  [{ type: "keys" }],
+  [{ type: "get", key: "" }],
+  [{ type: "range", start: 1, limit: 1, reverse: false }],
+  [{ type: "range", limit: 0, reverse: false }],
+  [{ type: "changes", after: -1, isPrefix: true, text: "", wait: true }],
+  [{ type: "locks", limit: 0 }],
+  [{ type: "locks", after: { name: "l" }, limit: 1 }],
+  [{ type: "request", name: "", ...worker }],
+  [{ type: "worker", lease: 5, request: 0, after: 0 }],
+  [{ type: "dead-letters", queue: "q\0", after: 0, wait: true }],
+  [{ type: "queues", limit: 1_001 }],
+  [{ type: "jobs", queue: "q" }],
+  [{ type: "schedules", after: "", limit: 1 }],
+])("a member refuses the invalid query %j", (query) => {
+  expect(() => machineQueryFrom(query)).toThrow(
+    expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
+  );
 });

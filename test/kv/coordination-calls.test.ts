@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { KvClient } from "../../src/kv/client.ts";
 import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
-import { storeCalls } from "../../src/kv/name.ts";
+import { storeCalls } from "../../src/kv/propose.ts";
 import { failure, setUp } from "./support/client.ts";
 import { SoloMember } from "./support/solo-member.ts";
 
@@ -96,14 +96,6 @@ test("clients that wait for changes and locks take no places of other reads", as
 
   await clock.settle(Promise.all([a.close(), b.close(), node.stop()]));
   expect(clock.timers).toBe(0);
-});
-
-test("a call for a lease rejects with RAFT_FORMAT_VERSION if a member does not support leases", async () => {
-  const { clock, cluster } = setUp();
-  const calls = storeCalls({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
-  const error = await failure(clock, new CoordinationCalls(calls).grant(HOLDER));
-  expect(error).toMatchObject({ code: "RAFT_FORMAT_VERSION", outcome: "rejected" });
-  await calls.close();
 });
 
 test("a lease with an invalid TTL is refused before it is requested", async () => {

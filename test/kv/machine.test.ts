@@ -1,19 +1,19 @@
 import * as fc from "fast-check";
 import { answerOf } from "../support/waits.ts";
 import { describe, expect, test } from "vitest";
-import { encode } from "../../src/util/msgpack.ts";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
-import { KvMachine } from "../../src/kv/machine.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/keys/values.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
-import type { KvRangeAnswer } from "../../src/kv/keys/results.ts";
-import type { KvResult } from "../../src/kv/results.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
+import { encodeCommand } from "../../src/kv/command-codec.ts";
+import type { KvCommand, KvResult } from "../../src/kv/command-codec.ts";
+import type { KvRangeAnswer } from "../../src/kv/keys/results.ts";
+import { MAX_VALUE_LENGTH } from "../../src/kv/keys/values.ts";
+import { KvMachine } from "../../src/kv/machine.ts";
 import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
+import { encode } from "../../src/util/msgpack.ts";
 import { isPromise } from "../../src/util/promises.ts";
 import { command, range, sample } from "./support/histories.ts";
 import { NaiveStore } from "./support/naive-store.ts";
-import { formatCommands, TestStore } from "./support/test-store.ts";
+import { TestStore } from "./support/test-store.ts";
+import { crc32 } from "node:zlib";
 
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
@@ -57,9 +57,13 @@ async function* stream(...chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Ar
 }
 
 function block(value: unknown): Uint8Array {
-  const bytes = encode(value);
-  const prefix = Buffer.alloc(4);
+  return framed(encode(value));
+}
+
+function framed(bytes: Uint8Array): Uint8Array {
+  const prefix = Buffer.alloc(8);
   prefix.writeUInt32BE(bytes.length);
+  prefix.writeUInt32BE(crc32(bytes), 4);
   return Buffer.concat([prefix, bytes]);
 }
 
@@ -67,11 +71,7 @@ describe("conformance of KvMachine", () => {
   const malformed = Uint8Array.of(0xc1);
   const cases = stateMachineConformance({
     create: () => new KvMachine(),
-    commands: (seed) => [
-      ...formatCommands.map(encodeCommand),
-      ...sample(command, seed, 60).map(encodeCommand),
-      malformed,
-    ],
+    commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
     queries: (seed) => [
       { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
       ...sample(range, seed, 10),
@@ -113,9 +113,7 @@ test("rule 63: any bytes get a result instead of an exception, and the same one 
   );
   await fc.assert(
     fc.asyncProperty(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
-      const entries = [...formatCommands.map(encodeCommand), ...payloads].map((payload, at) =>
-        entry(at + 1, payload),
-      );
+      const entries = payloads.map((payload, at) => entry(at + 1, payload));
       const [left, right] = [new KvMachine(), new KvMachine()];
       const copies = entries.map((each) => ({ ...each }));
       expect(await left.apply(entries)).toEqual(await right.apply(copies));
@@ -231,15 +229,15 @@ describe("snapshots", () => {
   test("rule 56: restoring a snapshot of another version or state machine fails and changes nothing", async () => {
     const machine = new KvMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const other = machine.restore(stream(block(["quorate-tables", 2])));
+    const other = machine.restore(stream(block(["quorate-tables", 3])));
     await expect(other).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
-      message: expect.stringContaining("version 2") as string,
+      message: expect.stringContaining("version 3") as string,
     });
     const foreign = machine.restore(stream(block(["something else", 1, 0])));
     await expect(foreign).rejects.toMatchObject({ code: "RAFT_FORMAT_VERSION" });
     const newer = machine.restore(
-      stream(block(["quorate-tables", 1]), block(["other/a", encode(1)]), block([])),
+      stream(block(["quorate-tables", 2]), block(["other/a", encode(1)]), block([])),
     );
     await expect(newer).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
@@ -254,7 +252,7 @@ describe("snapshots", () => {
     const bytes = Buffer.concat(await collect(source.snapshot()));
     const machine = new KvMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const header = block(["quorate-tables", 1]);
+    const header = block(["quorate-tables", 2]);
     const one = encode([1, 1]);
     for (const wrong of [
       bytes.subarray(0, -1),
@@ -262,11 +260,12 @@ describe("snapshots", () => {
       Buffer.concat([bytes, Uint8Array.of(0)]),
       Buffer.concat([header, block(["keys/a", one, "keys/a", one]), block([])]),
       Buffer.concat([header, block(["keys/b", one]), block(["keys/a", one]), block([])]),
-      Buffer.concat([header, block(["keys/a", encode([null, 1])]), block([])]),
+      // One bit is altered, at each position.
+      ...[...bytes.entries()].map(([at, byte]) => bytes.with(at, byte ^ 1)),
       Buffer.concat([header, block(["keys/a"]), block([])]),
       Buffer.concat([header, block(["keys/a", one])]),
-      Buffer.concat([header, Uint8Array.of(0, 0, 0, 1, 0xc1)]),
-      Buffer.concat([header, Uint8Array.of(0xff, 0xff, 0xff, 0xff)]),
+      Buffer.concat([header, framed(Uint8Array.of(0xc1))]),
+      Buffer.concat([header, Buffer.alloc(8, 0xff)]),
     ]) {
       await expect(machine.restore(stream(wrong))).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
     }

@@ -5,7 +5,7 @@ import { runApplication } from "../../sim/cluster/run.ts";
 import { kvApplicationOf } from "../../sim/kv/application.ts";
 import { generate } from "../../sim/schedule/generate.ts";
 import type { Schedule } from "../../sim/schedule/schedule.ts";
-import { FORMAT_VERSION } from "../../src/kv/format.ts";
+import { FORMAT_VERSION } from "../../src/kv/command-codec.ts";
 
 /** Runs a schedule. Returns how often a leader has proposed a higher format version. */
 async function raisesIn(schedule: Schedule): Promise<number> {
@@ -14,7 +14,7 @@ async function raisesIn(schedule: Schedule): Promise<number> {
   const application = kvApplicationOf((slot) => {
     const count = (starts.get(slot) ?? 0) + 1;
     starts.set(slot, count);
-    return count === 1 ? 1 : FORMAT_VERSION;
+    return count === 1 ? FORMAT_VERSION : FORMAT_VERSION + 1;
   });
   const { violation } = await runApplication(
     {

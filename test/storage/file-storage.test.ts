@@ -85,27 +85,6 @@ test.each([
   );
 });
 
-test.each(["level", "journal"])(
-  "a folder in which an earlier version has written %s is refused and not changed",
-  async (name) => {
-    await mkdir(join(folder, name));
-    await writeFile(join(folder, "guard"), "old");
-    await expect(create().open(identity)).rejects.toMatchObject({
-      code: "RAFT_FORMAT_VERSION",
-      message: expect.stringContaining(join(folder, name)),
-    });
-    expect((await readdir(folder)).toSorted()).toEqual(["guard", name]);
-  },
-);
-
-test.each(["level", "journal"])("a state next to the log may be in a folder %s", async (name) => {
-  const storage = create();
-  await storage.open(identity);
-  await mkdir(join(folder, name));
-  await storage.close();
-  await expect(create().open(identity)).resolves.toMatchObject({ storeId: "store-1" });
-});
-
 test("a log with another format version is refused", async () => {
   const storage = create();
   await storage.open(identity);

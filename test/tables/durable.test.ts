@@ -188,7 +188,7 @@ test("a state with another version of the format is refused and not deleted", as
   const [path, written] = [...disk.records.pages({ start: "meta/", end: "meta0", reverse: false })]
     .flat()
     .at(0) ?? ["", new Uint8Array()];
-  const content = [2, ...(decode(written.subarray(4)) as unknown[]).slice(1)];
+  const content = [1, ...(decode(written.subarray(4)) as unknown[]).slice(1)];
   disk.records.apply([[path, sealed(path, encode(content))]]);
   disk.records.sync();
 

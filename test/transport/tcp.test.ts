@@ -1,13 +1,13 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import dns from "node:dns";
 import { syncBuiltinESMExports } from "node:module";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { systemClock } from "../../src/interfaces/clock.ts";
+import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
 import { command } from "../../src/testing/samples.ts";
 import { heartbeat } from "../../src/testing/transport-world.ts";
 import { frameOf, FrameParser } from "../../src/transport/frame.ts";
-import { encodeMessage } from "../../src/transport/messages.ts";
+import { encodeMessage, WIRE_VERSION } from "../../src/transport/messages.ts";
 import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
 import {
   CLIENT_LIMITS,
@@ -16,7 +16,6 @@ import {
   PEER_LIMITS,
 } from "../../src/transport/tcp-limits.ts";
 import { MAX_DELAY_MS } from "../../src/transport/tcp-peer.ts";
-import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
 import {
   certificate,
   closeAll,
@@ -27,6 +26,7 @@ import {
   TestNode,
 } from "./fixtures.ts";
 import { ManualClock } from "./manual-clock.ts";
+import dns from "node:dns";
 
 const cleanups: (() => void)[] = [];
 
@@ -90,10 +90,9 @@ function framed(...parts: Uint8Array[]): Buffer {
 }
 
 const NO_MEMBERS = { clusterUid: "", voters: [], votersOutgoing: [], learners: [] };
-const OLD_IDENTITY = ["n9", "n9/a", "uid", "n9:1", "1"];
-const IDENTITY = [...OLD_IDENTITY, "1000"];
+const IDENTITY = ["n9", "n9/a", "uid", "n9:1", "1", "1000"];
 const PEER = { name: "n9", nodeId: "n9/a", clusterUid: "uid", address: "n9:1", formatVersion: 1 };
-const HELLO = ["peer", "quorate", "6", "cluster", "n1", ...IDENTITY];
+const HELLO = ["peer", "quorate", WIRE_VERSION, "cluster", "n1", ...IDENTITY];
 const WELCOME = ["welcome", ...IDENTITY];
 
 /** Connects to the node as the member n9. */
@@ -125,7 +124,7 @@ describe("refused handshakes", () => {
       "a member with the former wire version",
       ["peer", "quorate", "5", ...HELLO.slice(3)],
       "RAFT_HANDSHAKE_REFUSED",
-      "expected quorate with wire version 6, got quorate with 5: use the same version",
+      `expected quorate with wire version ${WIRE_VERSION}, got quorate with 5: use the same version`,
     ],
     [
       "rule 43: a peer of another cluster",
@@ -139,10 +138,15 @@ describe("refused handshakes", () => {
       "RAFT_WRONG_NODE",
       "not n2",
     ],
-    ["a client of another cluster", ["client", "quorate", "6", "x"], "RAFT_WRONG_CLUSTER", "not x"],
+    [
+      "a client of another cluster",
+      ["client", "quorate", WIRE_VERSION, "x"],
+      "RAFT_WRONG_CLUSTER",
+      "not x",
+    ],
     [
       "a question from another cluster",
-      ["identify", "quorate", "6", "x"],
+      ["identify", "quorate", WIRE_VERSION, "x"],
       "RAFT_WRONG_CLUSTER",
       "not x",
     ],
@@ -175,7 +179,8 @@ describe("refused handshakes", () => {
     ["no address", IDENTITY.slice(0, 3)],
     ["no format version", IDENTITY.slice(0, 4)],
     ["an invalid format version", [...IDENTITY.slice(0, 4), "0"]],
-    ["an invalid keep-alive interval", [...OLD_IDENTITY, "often"]],
+    ["no keep-alive interval", IDENTITY.slice(0, 5)],
+    ["an invalid keep-alive interval", [...IDENTITY.slice(0, 5), "often"]],
   ])("a peer that introduces itself with %s is disconnected", async (_name, identity) => {
     const node = await TestNode.start("n1");
     const socket = RawSocket.dial(node);
@@ -351,7 +356,7 @@ test("a TCP client can connect without an abort signal", async () => {
 test("a peer message on a client connection is not delivered as one", async () => {
   const node = await TestNode.start("n1");
   const client = RawSocket.dial(node);
-  client.sendJson(["client", "quorate", "6", ""]);
+  client.sendJson(["client", "quorate", WIRE_VERSION, ""]);
   await client.frames.until();
   client.sendMessage(heartbeat("n9/a", "n1/a"));
   const bytes = Buffer.concat(encodeMessage(heartbeat("n9/a", "n1/a"))).toString();
@@ -416,21 +421,6 @@ describe("half-open connections", () => {
     expect(node.logger.warnings.items.at(-1)).toContain(
       `no data received from n9 for more than ${3 * KEEP_ALIVE_MS} ms`,
     );
-  });
-
-  test("a connection of an older member stays open, although it sends a keep-alive frame only every 5 s", async () => {
-    const clock = new ManualClock();
-    const node = await TestNode.start("n1", { clock });
-    const peer = await join(node, OLD_IDENTITY);
-    for (let round = 1; round < 4; round += 1) {
-      clock.advance(5000);
-      peer.sendMessage(heartbeat("n9/a", "n1/a", round));
-      await node.received.until((m) => m.type === "Heartbeat" && m.round === round);
-    }
-    clock.advance(15_000);
-    expect(node.logger.warnings.items).toEqual([]);
-    clock.advance(2000);
-    await peer.closed;
   });
 
   test("rule 87: a peer that is no longer admitted is disconnected, so that it learns the reason when it connects again", async () => {
@@ -560,7 +550,7 @@ describe("clients", () => {
       onClose: (error) => node.clientEnds.add(error),
     });
     const client = RawSocket.dial(node);
-    client.sendJson(["client", "quorate", "6", ""]);
+    client.sendJson(["client", "quorate", WIRE_VERSION, ""]);
     await client.frames.until();
     client.write(Buffer.concat([framed(Buffer.from("first")), framed(Buffer.from("second"))]));
     expect(await node.clientEnds.until()).toBeUndefined();
@@ -572,7 +562,7 @@ describe("clients", () => {
   test("a client that does not read is disconnected when its queue is full", async () => {
     const node = await TestNode.start("n1");
     const client = RawSocket.dial(node);
-    client.sendJson(["client", "quorate", "6", ""]);
+    client.sendJson(["client", "quorate", WIRE_VERSION, ""]);
     await client.frames.until();
     client.pause();
     const connection = await node.clients.until();

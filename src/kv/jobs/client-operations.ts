@@ -6,7 +6,7 @@ import { anything, format, isObject } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import type { JobIds } from "./job-ids.ts";
 import { MAX_DATA_BYTES } from "./operations.ts";
-import type { JobOperation, JobPriority } from "./operations.ts";
+import type { EnqueueOperation, JobOperation, JobPriority } from "./operations.ts";
 
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
 export interface JobOptions {
@@ -50,7 +50,7 @@ export interface KvPublish extends MessageOptions {
 /** An operation on jobs that can be a part of a transaction. */
 export type KvJobOperation = KvEnqueue | KvPublish;
 
-/** `writeJobOperation` checks the values. */
+/** `encodeCommand` checks the values. */
 export const jobRules: Rules<keyof JobOptions> = {
   id: anything,
   key: anything,
@@ -64,6 +64,8 @@ export const messageRules: Rules<keyof MessageOptions> = { id: anything };
 const MAX_DEPTH = 100;
 
 /** Converts an operation, and chooses the id of a job that has none. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
+export function jobOperation(operation: KvEnqueue, ids: JobIds): EnqueueOperation;
+export function jobOperation(operation: KvJobOperation, ids: JobIds): JobOperation;
 export function jobOperation(operation: KvJobOperation, ids: JobIds): JobOperation {
   const data = jsonFrom("data", operation.data);
   const id = operation.id ?? ids.next();

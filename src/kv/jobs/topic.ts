@@ -18,8 +18,7 @@ import { queueRule } from "./operations.ts";
 export interface PublishOptions extends MessageOptions, CallOptions {}
 
 /**
- * A topic, which all clients share. It exists without having been created. All calls reject with the same errors as a write, and with
- * `RAFT_FORMAT_VERSION` if some members do not support topics yet.
+ * A topic, which all clients share. It exists without having been created. All calls reject with the same errors as a write.
  */
 export class KvTopic<Data = unknown> {
   readonly name: string;

@@ -1,9 +1,12 @@
 /** The keys of the store: an ordered map from keys to values, each with the log index of its last write. */
 
-import type { Table, Tables } from "../../interfaces/tables.ts";
+import type { LogIndex } from "../../core/types.ts";
+import type { Table, Tables, ValueCodec } from "../../interfaces/tables.ts";
+import { decode, encode } from "../../util/msgpack.ts";
 import type { Deadlines } from "../leases/deadlines.ts";
 import type { Leases } from "../leases/leases.ts";
 import type { Moment } from "../moment.ts";
+import { detached } from "../plain.ts";
 import type { KvChange } from "../watch/changes.ts";
 import { Expiries } from "./expiries.ts";
 import { LastChanges } from "./last-changes.ts";
@@ -11,12 +14,22 @@ import { changeBy } from "./new-value.ts";
 import type { KvOperation } from "./operations.ts";
 import { MAX_RANGE_BYTES } from "./queries.ts";
 import type { RangeQuery } from "./queries.ts";
-import { LOST, OK, OVERLOADED, versionedValueCodec } from "./results.ts";
+import { LOST, OK, OVERLOADED } from "./results.ts";
 import type { KvEntry, KvOperationResult, KvRangeAnswer, VersionedValue } from "./results.ts";
 import { lengthOf } from "./values.ts";
+import type { KvValue } from "./values.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
+
+/** Leaves out the names of the fields, because a store can have very many keys. */
+export const versionedValueCodec: ValueCodec<VersionedValue> = {
+  encode: ({ value, index }) => encode([value, index]),
+  decode(bytes) {
+    const [value, index] = detached(decode(bytes) as [KvValue, LogIndex]);
+    return { value, index };
+  },
+};
 
 export class Keys {
   readonly #table: Table<VersionedValue>;

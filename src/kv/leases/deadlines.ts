@@ -10,11 +10,6 @@ export interface Deadline {
   readonly id: string;
 }
 
-/** Changes nothing itself, but everything that is due expires before it, as before every command. Only the leader sends it. */
-export interface TickCommand {
-  readonly type: "tick";
-}
-
 /** For records that have a key, but no value. */
 export const keyOnlyCodec: ValueCodec<true> = {
   encode: () => new Uint8Array(0),

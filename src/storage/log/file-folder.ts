@@ -1,6 +1,6 @@
 /** The files of a log on a real file system. */
 
-import { constants, existsSync, write as writeTo, writeSync } from "node:fs";
+import { constants, write as writeTo, writeSync } from "node:fs";
 import { open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { join, resolve as absolute } from "node:path";
@@ -22,8 +22,6 @@ const ZEROS = 1024 * 1024;
 
 /** The subfolder with the segments and snapshots. Its name is a part of the names of its files. */
 export const LOG = "log";
-/** Subfolders in which earlier versions of this library kept their data. */
-const FORMER = ["level", "journal"];
 
 export class FileFolder implements LogFolder {
   readonly gauge: DiskGauge;
@@ -41,14 +39,6 @@ export class FileFolder implements LogFolder {
 
   async open(): Promise<void> {
     const log = join(this.#path, LOG);
-    const former = FORMER.find((name) => existsSync(join(this.#path, name)));
-    // Next to a log of this version, the folder is that of a state machine.
-    if (former !== undefined && !existsSync(log)) {
-      throw new RaftError(
-        "RAFT_FORMAT_VERSION",
-        `${join(this.#path, former)} was written by an earlier version of this library, which this version cannot read`,
-      );
-    }
     await createFolder(log);
     this.#unlock = lockFolder(log);
     if (this.#unlock === undefined) {

@@ -20,7 +20,7 @@ import type { Change } from "./changes.ts";
 /** The header has a page of its own, so that no later write touches it. */
 export const HEADER_BYTES = 4096;
 /** Must change whenever bytes on a disk get another meaning, also those of commands and snapshots of the key-value store. */
-const VERSION = 10;
+const VERSION = 11;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);
@@ -33,7 +33,7 @@ export interface SegmentHeader {
   /** Name of the member. */
   readonly name: string;
   readonly storeId: string;
-  /** Name of the state machine. `undefined` in the segments of older versions. */
+  /** Name of the state machine. `undefined` if it has none. */
   readonly stateMachine: string | undefined;
 }
 

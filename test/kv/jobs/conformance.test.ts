@@ -1,25 +1,23 @@
 /** Tests that members have the same queues after batches of any size, snapshots and restarts. */
 
 import * as fc from "fast-check";
-import { withoutWait } from "../../support/waits.ts";
 import { describe, expect, test } from "vitest";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import type { JobEnd } from "../../../src/kv/jobs/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
-import { KvMachine } from "../../../src/kv/machine.ts";
 import { systemClock } from "../../../src/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../src/interfaces/state-machine.ts";
+import { encodeCommand } from "../../../src/kv/command-codec.ts";
+import type { KvCommand } from "../../../src/kv/command-codec.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
+import type { JobEnd } from "../../../src/kv/jobs/commands.ts";
+import { KvMachine } from "../../../src/kv/machine.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { stateMachineConformance } from "../../../src/testing/state-machine-conformance.ts";
+import { withoutWait } from "../../support/waits.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { sample } from "../support/histories.ts";
-import { formatCommands } from "../support/test-store.ts";
 
 /** The first commands create a lease with two workers. */
-const LEASE = formatCommands.length + 1;
+const LEASE = 1;
 const SETUP: readonly KvCommand[] = [
-  ...formatCommands,
   { type: "grant-lease", ttlMs: 2_000, host: "host", process: 1, wallTime: 0 },
   { type: "work", lease: LEASE, request: 1, queue: "q", concurrency: 2 },
   { type: "work", lease: LEASE, request: 2, queue: "q", concurrency: 3 },

@@ -8,7 +8,6 @@ import { PRIORITIES } from "../../../src/kv/jobs/operations.ts";
 import type { JobOperation } from "../../../src/kv/jobs/operations.ts";
 import type { JobStatus } from "../../../src/kv/jobs/queries.ts";
 import { QueueStore } from "../support/queue-store.ts";
-import { formatCommands } from "../support/test-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];
 /** An operation that is always refused, because this key has a text. */
@@ -144,11 +143,6 @@ class Run {
   #bursts = 0;
   /** Number of running jobs in each queue after the last command. */
   readonly #running = new Map<string, number>();
-
-  constructor() {
-    for (const [before, command] of formatCommands.entries())
-      this.model.apply(command, { index: before + 1, time: 0 });
-  }
 
   /** Registers three workers with this concurrency. */
   async start(concurrency: 1 | 3 | 20): Promise<void> {

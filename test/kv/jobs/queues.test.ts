@@ -9,7 +9,7 @@ import { KvClient } from "../../../src/kv/client.ts";
 import type { KvJobEvent } from "../../../src/kv/jobs/client-events.ts";
 import type { KvDeadLetter, KvQueue } from "../../../src/kv/jobs/queue-handle.ts";
 import { saga } from "../../../src/kv/jobs/saga.ts";
-import { storeCalls } from "../../../src/kv/name.ts";
+import { storeCalls } from "../../../src/kv/propose.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";

@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { Calls } from "../../../src/client/calls.ts";
-import type { ScheduleOptions } from "../../../src/kv/jobs/schedule.ts";
 import { listSchedules } from "../../../src/kv/jobs/schedule.ts";
-import type { ScheduleStatus } from "../../../src/kv/jobs/schedule-queries.ts";
+import type { ScheduleOptions } from "../../../src/kv/jobs/schedule.ts";
+import type { ScheduleStatus } from "../../../src/kv/jobs/schedule-commands.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 
@@ -17,8 +17,7 @@ async function schedulesOf({ clock, cluster }: Setup): Promise<readonly Schedule
 
 test("a client creates, changes and deletes schedules", async () => {
   const setup = setUp();
-  const { clock, cluster, client } = setup;
-  cluster.raiseFormat();
+  const { clock, client } = setup;
   const report = { cron: "30 2 * * *", queue: "reports" };
   await outcome(clock, client.schedule("report", report));
   const defaults = { timeZone: "UTC", overlap: "skip", catchUpMs: 3_600_000 };
@@ -35,7 +34,6 @@ test("a client creates, changes and deletes schedules", async () => {
 
 test("more than 1,000 schedules are listed in several parts", async () => {
   const setup = setUp();
-  setup.cluster.raiseFormat();
   const names = Array.from({ length: 1_001 }, (_, at) => `${at}`);
   const options = { cron: "0 0 * * *", queue: "q" };
   const all = Promise.all(names.map((name) => setup.client.schedule(name, options)));

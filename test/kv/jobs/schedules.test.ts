@@ -1,8 +1,8 @@
 /** Tests of schedules and appointments, with a leader whose wall clock the test sets. */
 
 import { expect, test } from "vitest";
+import { FORMAT_VERSION } from "../../../src/kv/command-codec.ts";
 import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import { FORMAT_VERSION } from "../../../src/kv/format.ts";
 import { MAX_WAITING } from "../../../src/kv/jobs/jobs.ts";
 import type { SetScheduleCommand } from "../../../src/kv/jobs/schedule-commands.ts";
 import { MAX_SCHEDULES } from "../../../src/kv/jobs/schedules.ts";

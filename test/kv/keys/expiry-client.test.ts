@@ -1,9 +1,11 @@
 /** Tests of the options with which a client writes keys that expire. */
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { KvClient } from "../../../src/kv/client.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import { SoloMember } from "../support/solo-member.ts";
+import { INVALID } from "../../../src/kv/keys/results.ts";
+import { KvMachine } from "../../../src/kv/machine.ts";
 
 test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing", async () => {
   const member = await SoloMember.start();
@@ -37,8 +39,18 @@ test("a new cluster accepts a key with a TTL as its first command", async () => 
   expect(clock.timers).toBe(0);
 });
 
+/** Makes the members treat all commands like those of a later format version, until the function that it returns is called. */
+function refuseAll(): () => void {
+  const apply = vi
+    .spyOn(KvMachine.prototype, "apply")
+    .mockImplementation((commands) => commands.map(() => INVALID));
+  onTestFinished(() => apply.mockRestore());
+  return () => apply.mockRestore();
+}
+
 test("a call that waits for the newest format version ends when its signal aborts or its time is over", async () => {
   const { clock, client } = setUp();
+  refuseAll();
   const abort = new AbortController();
   const aborted = client.put("k", "v", { ttlMs: 1_000, signal: abort.signal });
   aborted.catch(() => undefined);
@@ -50,8 +62,8 @@ test("a call that waits for the newest format version ends when its signal abort
   await client.close();
 });
 
-test("put and compareAndSet reject with RAFT_FORMAT_VERSION if a member does not support keys that expire", async () => {
-  const { clock, cluster, client } = setUp();
+test("put and compareAndSet reject with RAFT_FORMAT_VERSION while the members do not know the command", async () => {
+  const { clock, client } = setUp();
   const refusal = {
     code: "RAFT_FORMAT_VERSION",
     outcome: "rejected",
@@ -59,16 +71,16 @@ test("put and compareAndSet reject with RAFT_FORMAT_VERSION if a member does not
   };
   const create = (): Promise<unknown> =>
     client.compareAndSet("k", { type: "absent" }, "v", { ttlMs: 1_000 });
+  const update = refuseAll();
   expect(await failure(clock, client.put("k", "v", { ttlMs: 1_000 }))).toMatchObject(refusal);
   expect(await failure(clock, create())).toMatchObject(refusal);
-  cluster.raiseFormat();
+  update();
   expect(await outcome(clock, create())).toMatchObject({ status: "ok" });
   await client.close();
 });
 
 test("a put with a lease that does not exist rejects with RAFT_LOST and changes nothing", async () => {
-  const { clock, cluster, client } = setUp();
-  cluster.raiseFormat();
+  const { clock, client } = setUp();
   const put = client.put("k", "v", { lease: { id: 1 } });
   expect(await failure(clock, put)).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
   expect((await outcome(clock, client.get("k"))).value).toBeUndefined();
@@ -79,7 +91,7 @@ test.each([
   [{ ttlMs: 0 }, "ttlMs must be a whole number from 1 to"],
   [{ ttlMs: 1.5 }, "ttlMs must be a whole number from 1 to"],
   [{ ttlMs: 1, lease: { id: 1 } }, "a key can have either ttlMs or a lease, not both"],
-  [{ lease: { id: 0 } }, "the lease of a key must be a lease, with its log index as id"],
+  [{ lease: { id: 0 } }, "the id of the lease must be a whole number"],
 ])("a put with the options %j is refused before it is sent", async (options, message) => {
   const { clock, cluster, client } = setUp();
   expect(await failure(clock, client.put("k", "v", options))).toMatchObject({

@@ -38,7 +38,6 @@ function move(cluster: FakeCluster, from: string, to: string): void {
 /** Creates a client whose session is open, and a cluster with the keys `a` and `b`, which are 50 each. */
 async function setUpAccounts(): Promise<Setup> {
   const setup = setUp();
-  setup.cluster.raiseFormat();
   const then = ["a", "b"].map((key) => ({ type: "put", key, value: 50 }) as const);
   await outcome(setup.clock, setup.client.transaction({ then }));
   return setup;
@@ -246,7 +245,6 @@ test("a function reads and writes the same values as a list of the same operatio
     fc.asyncProperty(lists, lists, async (before, operations) => {
       const [one, other] = [setUp(), setUp()];
       for (const { cluster } of [one, other]) {
-        cluster.raiseFormat();
         for (const each of before) write(cluster, each);
       }
       const expected = await outcome(one.clock, one.client.transaction({ then: operations }));
@@ -319,7 +317,7 @@ test("an invalid argument throws an error in the function, and bytes are copied"
   const { clock, client } = setup;
   const call = client.transaction((tx) => {
     expect(() => tx.put("", 1)).toThrow("a key must be a non-empty string");
-    expect(() => tx.increment("a", 0.5)).toThrow("expected a safe integer, not 0.5");
+    expect(() => tx.increment("a", 0.5)).toThrow("by must be a safe integer, not 0.5");
     expect(() => tx.put("a", 1, { ttl: 5 } as never)).toThrow("ttl is not an option");
     const bytes = Uint8Array.of(1);
     tx.put("bytes", bytes);
@@ -450,7 +448,6 @@ test("store rule 16: the function runs again if another cluster has taken over b
     runs += 1;
     if (runs === 1) {
       cluster.replace();
-      cluster.raiseFormat();
       for (const key of ["c", "b", "a"]) write(cluster, { type: "put", key, value: 7 });
     }
     return [a, await tx.get("b")];

@@ -1,11 +1,11 @@
 /** Tests of transactions. `machine.test.ts` also compares them with a naive store. */
 
 import { expect, test } from "vitest";
+import type { KvResult } from "../../../src/kv/command-codec.ts";
 import { JobIds } from "../../../src/kv/jobs/job-ids.ts";
 import { transactionCommand } from "../../../src/kv/keys/calls.ts";
 import type { Transaction } from "../../../src/kv/keys/calls.ts";
-import type { KvResult } from "../../../src/kv/results.ts";
-import { failure, outcome, setUp } from "../support/client.ts";
+import { outcome, setUp } from "../support/client.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
 
@@ -90,8 +90,7 @@ test.each(["then", "else"] as const)(
 );
 
 test("a client gets the result of each kind of transaction", async () => {
-  const { clock, cluster, client } = setUp();
-  cluster.raiseFormat();
+  const { clock, client } = setUp();
   const isNew = [{ key: "k", expected: { type: "absent" } }] as const;
   const create = { when: isNew, then: [{ type: "put", key: "k", value: "v" }] } as const;
   const committed = await outcome(clock, client.transaction(create));
@@ -107,17 +106,5 @@ test("a client gets the result of each kind of transaction", async () => {
   });
   const failing = client.transaction({ ...create, else: [{ type: "increment", key: "k", by: 1 }] });
   expect(await outcome(clock, failing)).toMatchObject({ status: "aborted", branch: "else" });
-  await client.close();
-});
-
-test("a transaction with conditions needs the newest format version, and one without conditions does not", async () => {
-  const { clock, client } = setUp();
-  const then = [{ type: "put", key: "k", value: "v" }] as const;
-  expect(await outcome(clock, client.transaction({ then }))).toMatchObject({ status: "committed" });
-  const when = [{ key: "k", expected: { type: "absent" } }] as const;
-  expect(await failure(clock, client.transaction({ when, then }))).toMatchObject({
-    code: "RAFT_FORMAT_VERSION",
-    outcome: "rejected",
-  });
   await client.close();
 });

@@ -13,7 +13,6 @@ interface Replaced extends Setup {
 function start(): Replaced {
   const setup = setUp();
   const { clock, cluster } = setup;
-  cluster.raiseFormat();
   const endpoints = ["n1:1", "n2:1", "n3:1"];
   const other = KvClient.connect({ endpoints, link: cluster, clock, random: () => 0.5 });
   return { ...setup, other };
@@ -23,7 +22,6 @@ test("the release of a lock in a former cluster does not release the lock of ano
   const { clock, cluster, client, other } = start();
   const former = await outcome(clock, client.lock("l").acquire());
   cluster.replace();
-  cluster.raiseFormat();
   const lock = await outcome(clock, other.lock("l").acquire());
   expect(lock.token).toBe(former.token);
   await outcome(clock, former.release());
@@ -34,7 +32,6 @@ test("a client loses its lock with the next renewal if a new cluster has replace
   const { clock, cluster, client, other } = start();
   const former = await outcome(clock, client.lock("l").acquire());
   cluster.replace();
-  cluster.raiseFormat();
   const lock = await outcome(clock, other.lock("l").acquire());
   await clock.advance(5_100);
   expect(former.signal.reason).toMatchObject({ code: "RAFT_LOST" });

@@ -2,18 +2,11 @@
 
 import { expect, test } from "vitest";
 import type { RequestId } from "../../../src/kv/locks/commands.ts";
-import {
-  lockAnswerToArray,
-  lockListFrom,
-  lockQueryFrom,
-  lockQueryToArray,
-} from "../../../src/kv/locks/queries.ts";
-import type { QueryForLocks } from "../../../src/kv/locks/queries.ts";
-import { answerOf } from "../../support/waits.ts";
+import type { LockQuery } from "../../../src/kv/locks/queries.ts";
 import { KvMachine } from "../../../src/kv/machine.ts";
-import { decode, encode } from "../../../src/util/msgpack.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
+import { answerOf } from "../../support/waits.ts";
 
 class Locked {
   readonly clock = new ManualClock();
@@ -86,13 +79,12 @@ test("the answer says what is left after a batch that grants a lock and removes 
 
 test("the list of locks has the holder and the waiting requests, and can be continued", async () => {
   const { store, holder, waiting } = await Locked.create();
-  const list = async (query: Partial<Extract<QueryForLocks, { type: "locks" }>>) => {
-    const sent = lockQueryToArray({ type: "locks", limit: 10, ...query });
-    const received = lockQueryFrom(decode(encode(sent)));
-    if (received === undefined) throw new TypeError("expected a query for locks");
-    const answer = await answerOf(() => store.machine.query(received));
+  const list = async (query: Partial<LockQuery>) => {
+    const answer = await answerOf(() =>
+      store.machine.query({ type: "locks", limit: 10, ...query }),
+    );
     if (answer.type !== "locks") throw new TypeError("expected a list of locks");
-    return lockListFrom(decode(encode(lockAnswerToArray(answer))));
+    return answer;
   };
   const entry = { mode: "write", since: 0, host: "host", process: 7 };
   const all = [
@@ -108,22 +100,4 @@ test("the list of locks has the holder and the waiting requests, and can be cont
   expect((await list({ name: "other" })).entries).toEqual([]);
   expect((await list({ limit: 1 })).entries).toEqual(all.slice(0, 1));
   expect((await list({ after: holder })).entries).toEqual(all.slice(1));
-});
-
-test.each([
-  [[3]],
-  [[3, encode([null, null, 0])]],
-  [[3, encode([null, { name: "l" }, 1])]],
-  [[4, encode(["", 1, 1])]],
-  [[4, encode(["l", 1])]],
-  [[4, "l"]],
-])("the invalid query %j for locks is refused", (query) => {
-  expect(() => lockQueryFrom(query)).toThrow(
-    expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
-  );
-});
-
-test("a query with another code is none for locks", () => {
-  expect(lockQueryFrom([0, "k"])).toBeUndefined();
-  expect(lockQueryFrom("k")).toBeUndefined();
 });

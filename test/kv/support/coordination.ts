@@ -1,6 +1,7 @@
 /** Applies commands for leases, locks and jobs in the same way as the state machine: what is due expires first. */
 
 import type { Tables } from "../../../src/interfaces/tables.ts";
+import type { KvResult } from "../../../src/kv/command-codec.ts";
 import { JobAnswers } from "../../../src/kv/jobs/answers.ts";
 import type { JobCommand, WorkerId } from "../../../src/kv/jobs/commands.ts";
 import { Jobs } from "../../../src/kv/jobs/jobs.ts";
@@ -15,7 +16,6 @@ import { Locks } from "../../../src/kv/locks/locks.ts";
 import { Topics } from "../../../src/interfaces/waiting.ts";
 import { withoutWait } from "../../support/waits.ts";
 import type { Moment } from "../../../src/kv/moment.ts";
-import type { KvResult } from "../../../src/kv/results.ts";
 import { UndoableTables } from "../../../src/kv/undoable-tables.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 
@@ -110,9 +110,9 @@ export class Coordination {
   /** Executes a command for queues or workers. */
   async executeForJobs(command: JobCommand, moment: Moment): Promise<KvResult> {
     const { keys, jobs } = this;
-    return jobs.execute(command, moment, (operations) =>
-      executeForJob(operations, moment, { keys, jobs, tables: this.#tables }),
-    );
+    const state = { keys, jobs, tables: this.#tables };
+    const handlers = jobs.handlers((operations) => executeForJob(operations, moment, state));
+    return handlers[command.type](command as never, moment);
   }
 
   /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */

@@ -3,20 +3,19 @@
  * and a script decides what happens to each command, so that a client meets any situation in any order.
  */
 
-import { RaftError, rejection } from "../../../src/errors.ts";
-import { FORMAT_VERSION } from "../../../src/kv/format.ts";
-import { kvStore } from "../../../src/kv/store.ts";
-import { Reads } from "../../../src/node/reads.ts";
-import type { RemoteStatus } from "../../../src/client/status.ts";
 import type { ClientHost } from "../../../src/client/server.ts";
-import type { KvQuery } from "../../../src/kv/keys/queries.ts";
-import type { KvStore, KvStoreOptions } from "../../../src/kv/store.ts";
+import type { RemoteStatus } from "../../../src/client/status.ts";
+import { RaftError, rejection } from "../../../src/errors.ts";
 import type { CompletionHandler } from "../../../src/interfaces/completion-handler.ts";
 import type {
   ClientLink,
   Connection,
   ConnectionHandler,
 } from "../../../src/interfaces/transport.ts";
+import type { KvQuery } from "../../../src/kv/keys/queries.ts";
+import { kvStore } from "../../../src/kv/store.ts";
+import type { KvStore, KvStoreOptions } from "../../../src/kv/store.ts";
+import { Reads } from "../../../src/node/reads.ts";
 import type { ManualClock } from "./manual-clock.ts";
 
 /** The reaction of the leader to a command or read. */
@@ -141,13 +140,6 @@ export class FakeCluster implements ClientLink {
 
   async close(): Promise<void> {
     this.closed = true;
-  }
-
-  /** Raises the format version to the newest one, as the leader does if all members support it. */
-  raiseFormat(): void {
-    const raise = (): Uint8Array | undefined =>
-      this.store.whileLeading({ time: this.time, formatVersion: FORMAT_VERSION });
-    for (let next = raise(); next !== undefined; next = raise()) this.apply(next);
   }
 
   /** Replaces the cluster by a new, empty one at the same addresses. */

@@ -4,10 +4,11 @@
  */
 
 import type { CallOptions } from "../../../src/client/options.ts";
-import type { Timer } from "../../../src/interfaces/clock.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
 import type { RaftErrorCode } from "../../../src/errors.ts";
+import type { Timer } from "../../../src/interfaces/clock.ts";
 import { encodeCommand } from "../../../src/kv/command-codec.ts";
+import type { KvResult } from "../../../src/kv/command-codec.ts";
 import type { JobCommand } from "../../../src/kv/jobs/commands.ts";
 import type { WorkerCalls } from "../../../src/kv/jobs/worker.ts";
 import type { KvValue } from "../../../src/kv/keys/values.ts";
@@ -20,10 +21,9 @@ import { KvLock, lockFrom, semaphoreFrom } from "../../../src/kv/locks/lock.ts";
 import type { LockOptions } from "../../../src/kv/locks/lock.ts";
 import { LockRequests } from "../../../src/kv/locks/lock-requests.ts";
 import type { LockCalls } from "../../../src/kv/locks/lock-requests.ts";
+import type { Moment } from "../../../src/kv/moment.ts";
 import { register } from "../../../src/kv/registry/registration.ts";
 import type { KvRegistration, RegisterOptions } from "../../../src/kv/registry/registration.ts";
-import type { Moment } from "../../../src/kv/moment.ts";
-import type { KvResult } from "../../../src/kv/results.ts";
 import type { KvEvent } from "../../../src/kv/watch/change-reader.ts";
 import { onAbort } from "../../../src/util/abort.ts";
 import { Coordination } from "./coordination.ts";

@@ -1,8 +1,9 @@
 /** A state machine with short methods for queues and workers. */
 
-import { answerOf, withoutWait } from "../../support/waits.ts";
-import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/jobs/commands.ts";
+import type { Tables } from "../../../src/interfaces/tables.ts";
+import type { KvResult } from "../../../src/kv/command-codec.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
+import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/jobs/commands.ts";
 import type { EnqueueOperation } from "../../../src/kv/jobs/operations.ts";
 import type {
   AnswerOfJobs,
@@ -13,10 +14,9 @@ import type {
   QueueStatus,
 } from "../../../src/kv/jobs/queries.ts";
 import { KvMachine } from "../../../src/kv/machine.ts";
-import type { KvResult } from "../../../src/kv/results.ts";
-import type { Tables } from "../../../src/interfaces/tables.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { TestStore } from "./test-store.ts";
+import { answerOf, withoutWait } from "../../support/waits.ts";
 
 export type EnqueueOptions = Partial<Omit<EnqueueOperation, "type" | "id">>;
 

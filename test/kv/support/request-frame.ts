@@ -30,7 +30,7 @@ export function requestFrame(requests: readonly ClientRequest[]): Uint8Array {
 
 export function rawFrame(
   requests: readonly RawRequest[],
-  { version = 8, count = requests.length }: { version?: number; count?: number } = {},
+  { version = 9, count = requests.length }: { version?: number; count?: number } = {},
 ): Uint8Array {
   const head = Buffer.alloc(5);
   head.writeUInt8(version);

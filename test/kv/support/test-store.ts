@@ -1,17 +1,9 @@
-/** A state machine of the newest format version, with the commands of a log that the test writes. */
+/** A state machine with the commands of a log that the test writes. */
 
 import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import { FORMAT_VERSION } from "../../../src/kv/format.ts";
+import type { KvCommand, KvResult } from "../../../src/kv/command-codec.ts";
 import type { VersionedValue } from "../../../src/kv/keys/results.ts";
-import type { KvResult } from "../../../src/kv/results.ts";
 import { KvMachine } from "../../../src/kv/machine.ts";
-
-/** Raise the format version of an empty store to the newest one. */
-export const formatCommands: readonly KvCommand[] = Array.from(
-  { length: FORMAT_VERSION - 1 },
-  (_, at) => ({ type: "format", version: at + 2 }),
-);
 
 /** Returns how often the event loop handles other events until the promise resolves. */
 export async function turnsUntil(applied: Promise<unknown>): Promise<number> {
@@ -36,7 +28,6 @@ export class TestStore {
   /** `machine` must be empty. */
   constructor(machine: KvMachine = new KvMachine()) {
     this.machine = machine;
-    for (const command of formatCommands) void this.apply(command);
   }
 
   /** Applies a command. */

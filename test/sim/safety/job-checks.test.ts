@@ -17,7 +17,6 @@ import type { KvCommand } from "../../../src/kv/command-codec.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
 import type { QueueSettings } from "../../../src/kv/jobs/commands.ts";
 import type { TransactionOperation } from "../../../src/kv/keys/transaction-codec.ts";
-import { formatCommands } from "../../kv/support/test-store.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;
@@ -35,7 +34,6 @@ beforeEach(() => {
   checks = new JobChecks(ghost, machines);
   bookings = new Bookings();
   push(encodeSessionCommand({ type: "open", sessionKey: 7n }));
-  for (const command of formatCommands) commit(command);
 });
 
 function push(payload: Uint8Array): number {

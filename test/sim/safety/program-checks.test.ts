@@ -10,7 +10,6 @@ import { Ghost } from "../../../sim/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
 import { encodeCommand } from "../../../src/kv/command-codec.ts";
 import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import { formatCommands } from "../../kv/support/test-store.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;
@@ -25,7 +24,6 @@ beforeEach(() => {
   ghost.golden.configuration = { clusterUid: "uid", voters: [], votersOutgoing: [], learners: [] };
   machines = new MachineChecks(ghost);
   checks = new ProgramChecks(ghost, machines, true);
-  for (const command of formatCommands) commit(command);
 });
 
 /** Commits a command. Returns its index. */
