@@ -12,7 +12,7 @@ import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ERROR_CODES } from "../src/errors.ts";
-import type { Leader } from "../src/kv/locks/election.ts";
+import type { Leader } from "../src/kv/client/election.ts";
 import { kvStore } from "../src/kv/store.ts";
 import { RaftNode } from "../src/node/node.ts";
 import { memoryStorage } from "../src/storage/memory.ts";

@@ -114,6 +114,19 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
   });
 });
 
+test.each([
+  ["machine", ["client"]],
+  ["client", ["machine"]],
+  ["protocol", ["client", "machine"]],
+])("kv/%s/ imports nothing from the folders %j of the store", (side, others) => {
+  const wrong = sourcesIn(`src/kv/${side}`).flatMap((source) =>
+    importsOf(source)
+      .filter(({ target }) => others.some((other) => target.startsWith(`src/kv/${other}/`)))
+      .map(({ target }) => `${source.path} -> ${target}`),
+  );
+  expect(wrong).toEqual([]);
+});
+
 test("the source code has no import cycles", () => {
   const imports = new Map(
     ["src", "sim", "bench"]

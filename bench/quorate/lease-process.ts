@@ -6,8 +6,8 @@
 import { hostname } from "node:os";
 import type { LogIndex } from "../../src/core/types.ts";
 import { messageOf } from "../../src/errors.ts";
-import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
-import { storeCalls } from "../../src/kv/propose.ts";
+import { CoordinationCalls } from "../../src/kv/client/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/client/calls.ts";
 import type { LeaseJob, LoadResult } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";
 

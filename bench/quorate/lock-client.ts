@@ -3,8 +3,8 @@
 import { hostname } from "node:os";
 import type { Calls } from "../../src/client/calls.ts";
 import type { LogIndex } from "../../src/core/types.ts";
-import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
-import { storeCalls } from "../../src/kv/propose.ts";
+import { CoordinationCalls } from "../../src/kv/client/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/client/calls.ts";
 
 /** The longest possible lease. It need not be renewed during a run. */
 const TTL_MS = 24 * 60 * 60 * 1000;

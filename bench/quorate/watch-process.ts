@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import type { KvEvent } from "../../src/kv/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { LoadResult, WatchJob } from "../load/job.ts";

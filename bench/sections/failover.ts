@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { defaultRaftOptions } from "../../src/core/index.ts";
-import type { KvClient } from "../../src/kv/client.ts";
+import type { KvClient } from "../../src/kv/client/client.ts";
 import type { Child } from "../child.ts";
 import { QuorateCluster } from "../quorate/cluster.ts";
 

@@ -1,11 +1,11 @@
 /** The options of `simulate` for the handlers of queues. */
 
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import type { KvClient } from "../../src/kv/client.ts";
-import type { KvJob } from "../../src/kv/jobs/client-attempt.ts";
-import type { KvDeadLetter } from "../../src/kv/jobs/queue-handle.ts";
-import type { TransactionWrites } from "../../src/kv/keys/collected-writes.ts";
-import type { KvValue } from "../../src/kv/keys/values.ts";
+import type { KvClient } from "../../src/kv/client/client.ts";
+import type { KvJob } from "../../src/kv/client/jobs/attempt.ts";
+import type { KvDeadLetter } from "../../src/kv/client/jobs/queue.ts";
+import type { TransactionWrites } from "../../src/kv/client/transactions-collected-writes.ts";
+import type { KvValue } from "../../src/kv/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
 
 /** Options of `simulate` for the handlers of queues. Only `jobs` and `workload` are required. */

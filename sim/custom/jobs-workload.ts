@@ -3,7 +3,7 @@
  * jobs that are left.
  */
 
-import type { JobHandler } from "../../src/kv/jobs/client-attempt.ts";
+import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
 import { messageOf } from "../../src/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { KIND } from "../engine/scheduler.ts";

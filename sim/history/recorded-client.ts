@@ -3,14 +3,13 @@
  * returns the same promises as the client.
  */
 
-import type { CallOptions } from "../../src/client/options.ts";
-import type { KvClient } from "../../src/kv/client.ts";
-import type { KvIncrement, KvRange, KvRead, KvWrite } from "../../src/kv/keys/calls.ts";
-import type { ReadCallOptions } from "../../src/client/options.ts";
-import type { RangeOptions } from "../../src/kv/keys/queries.ts";
-import type { KvValue } from "../../src/kv/keys/values.ts";
-import type { VersionedValue } from "../../src/kv/keys/results.ts";
+import type { CallOptions, ReadCallOptions } from "../../src/client/options.ts";
 import { isRaftError } from "../../src/errors.ts";
+import type { KvClient } from "../../src/kv/client/client.ts";
+import type { KvIncrement, KvRange, KvRead, KvWrite } from "../../src/kv/client/keys.ts";
+import type { RangeOptions } from "../../src/kv/protocol/keys-queries.ts";
+import type { VersionedValue } from "../../src/kv/protocol/results.ts";
+import type { KvValue } from "../../src/kv/protocol/values.ts";
 import { isWrite } from "./history.ts";
 import type {
   Call,

@@ -1,6 +1,6 @@
 /** Simulates the key-value store with its own client, and with checks that know its semantics. */
 
-import { FORMAT_VERSION } from "../../src/kv/command-codec.ts";
+import { FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
 import { storeOfBuild } from "../../src/kv/store.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import { memoryTables } from "../../src/tables/memory.ts";

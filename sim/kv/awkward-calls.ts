@@ -6,9 +6,9 @@
 import { Calls } from "../../src/client/calls.ts";
 import type { Accept } from "../../src/client/calls.ts";
 import type { ClientOptions, ReadCallOptions } from "../../src/client/options.ts";
-import { pause } from "../../src/kv/call-limit.ts";
-import { STORE_NAME } from "../../src/kv/command-codec.ts";
-import { machineQueryFrom } from "../../src/kv/queries.ts";
+import { pause } from "../../src/kv/client/call-limit.ts";
+import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */

@@ -2,7 +2,7 @@
 
 import type { ClientOptions } from "../../src/client/options.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { Actor } from "../engine/scheduler.ts";

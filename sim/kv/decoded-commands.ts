@@ -1,8 +1,8 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import { decodeCommand } from "../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
+import { decodeCommand } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { decodeSessionCommand } from "../../src/client/session-command.ts";
 import type { SessionCommand } from "../../src/client/session-command.ts";
 import type { GoldenLog } from "../safety/ghost.ts";

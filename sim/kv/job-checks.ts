@@ -4,7 +4,7 @@
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
 
-import type { KvValue } from "../../src/kv/keys/values.ts";
+import type { KvValue } from "../../src/kv/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { MachineChecks } from "./machine-checks.ts";

@@ -5,7 +5,7 @@
 
 import type { NumberedCommand } from "../../src/client/session-command.ts";
 import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult } from "../../src/kv/command-codec.ts";
+import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 

@@ -1,8 +1,8 @@
 /** A simple but slow model of leases and locks: arrays, which each command searches from the beginning. */
 
-import type { GrantLeaseCommand } from "../../src/kv/leases/commands.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../../src/kv/locks/commands.ts";
-import type { Moment } from "../../src/kv/moment.ts";
+import type { GrantLeaseCommand } from "../../src/kv/protocol/leases.ts";
+import type { AcquireCommand, RequestId, RequestState } from "../../src/kv/protocol/locks.ts";
+import type { Moment } from "../../src/kv/machine/moment.ts";
 
 interface NaiveLease {
   readonly id: number;

@@ -5,8 +5,8 @@ import type {
   ScheduleSettings,
   ScheduleStep,
   SetScheduleCommand,
-} from "../../src/kv/jobs/schedule-commands.ts";
-import type { Moment } from "../../src/kv/moment.ts";
+} from "../../src/kv/protocol/schedules.ts";
+import type { Moment } from "../../src/kv/machine/moment.ts";
 import type { NaiveJobs } from "./naive-jobs.ts";
 
 /** An occurrence that has added a job, in milliseconds since 1970. */

@@ -1,9 +1,9 @@
 /** Programs of clients. Each one uses a feature of the store as an application does, with several calls. */
 
 import { isRaftError } from "../../src/errors.ts";
-import { pause } from "../../src/kv/call-limit.ts";
-import type { Expectation } from "../../src/kv/keys/operations.ts";
-import type { TransactionClient } from "../../src/kv/keys/transaction-function.ts";
+import { pause } from "../../src/kv/client/call-limit.ts";
+import type { Expectation } from "../../src/kv/protocol/keys.ts";
+import type { TransactionClient } from "../../src/kv/client/transactions.ts";
 import type { ProgramType } from "../schedule/schedule.ts";
 import { cache, register, watch } from "./cache-programs.ts";
 import { elect, lock } from "./lock-programs.ts";

@@ -3,7 +3,7 @@
  * entry. All members must agree with the model (S13, S14).
  */
 
-import type { QueueSettings } from "../../src/kv/jobs/commands.ts";
+import type { QueueSettings } from "../../src/kv/protocol/jobs.ts";
 import type { NaiveJobs, NaiveQueue } from "./naive-jobs.ts";
 
 /** A queue after an entry. */

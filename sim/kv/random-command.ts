@@ -4,12 +4,12 @@
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
-import type { JobEnd, WorkerId } from "../../src/kv/jobs/commands.ts";
-import { PRIORITIES } from "../../src/kv/jobs/operations.ts";
-import type { JobOperation } from "../../src/kv/jobs/operations.ts";
-import type { Expectation, KvOperation } from "../../src/kv/keys/operations.ts";
-import type { TransactionOperation } from "../../src/kv/keys/transaction-codec.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import type { JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
+import { PRIORITIES } from "../../src/kv/protocol/job-operations.ts";
+import type { JobOperation } from "../../src/kv/protocol/job-operations.ts";
+import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
+import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
 import { EARLIEST_MS } from "../engine/wall-clock.ts";
 import type { Rng } from "../util/random.ts";
 

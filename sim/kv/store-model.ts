@@ -4,23 +4,23 @@
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult } from "../../src/kv/command-codec.ts";
-import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/jobs/commands.ts";
-import type { Expectation, KvOperation } from "../../src/kv/keys/operations.ts";
+import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
+import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
+import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
 import type {
   KvOperationResult,
   KvTransactionResult,
   OperationResult,
   VersionedValue,
-} from "../../src/kv/keys/results.ts";
+} from "../../src/kv/protocol/results.ts";
 import type {
   TransactionCommand,
   TransactionOperation,
-} from "../../src/kv/keys/transaction-codec.ts";
-import { refusalOf } from "../../src/kv/keys/transactions.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/keys/values.ts";
-import type { KvValue } from "../../src/kv/keys/values.ts";
-import type { Moment } from "../../src/kv/moment.ts";
+} from "../../src/kv/protocol/transactions.ts";
+import { refusalOf } from "../../src/kv/machine/transactions.ts";
+import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
+import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { Moment } from "../../src/kv/machine/moment.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";

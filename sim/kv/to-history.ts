@@ -1,8 +1,8 @@
 /** Converts the operations of a run and the executed commands to the format of the history checkers. */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvValue } from "../../src/kv/keys/values.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
+import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../history/history.ts";
 import type { KvOperation } from "./operation.ts";

@@ -3,10 +3,10 @@
  * effects of each job show whether it was done exactly once.
  */
 
-import { pause } from "../../src/kv/call-limit.ts";
-import type { JobHandler, KvJob } from "../../src/kv/jobs/client-attempt.ts";
-import { saga } from "../../src/kv/jobs/saga.ts";
-import type { SagaStep } from "../../src/kv/jobs/saga.ts";
+import { pause } from "../../src/kv/client/call-limit.ts";
+import type { JobHandler, KvJob } from "../../src/kv/client/jobs/attempt.ts";
+import { saga } from "../../src/kv/client/jobs/saga.ts";
+import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";

@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { systemClock } from "../interfaces/clock.ts";
-import { KvClient } from "../kv/client.ts";
+import { KvClient } from "../kv/client/client.ts";
 
 const WRITERS = 64;
 

@@ -1,11 +1,16 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
 import type { Calls } from "../client/calls.ts";
-import type { KvCommand, KvResult } from "../kv/command-codec.ts";
-import { deleteDeadLetters, listDeadLetters, listJobs, listQueues } from "../kv/jobs/lists.ts";
-import { MAX_DEAD_LETTERS } from "../kv/jobs/pace.ts";
-import type { JobList, JobStatus, QueueStatus } from "../kv/jobs/queries.ts";
-import { proposeCommand, storeCalls } from "../kv/propose.ts";
+import type { KvCommand, KvResult } from "../kv/protocol/commands.ts";
+import {
+  deleteDeadLetters,
+  listDeadLetters,
+  listJobs,
+  listQueues,
+} from "../kv/client/jobs/lists.ts";
+import { MAX_DEAD_LETTERS } from "../kv/machine/jobs/pace.ts";
+import type { JobList, JobStatus, QueueStatus } from "../kv/protocol/jobs-queries.ts";
+import { proposeCommand, storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";

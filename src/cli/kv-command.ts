@@ -1,14 +1,14 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
 import { isRaftError } from "../errors.ts";
-import type { KvValue } from "../kv/keys/values.ts";
-import { MAX_KEY_TTL_MS } from "../kv/keys/operations.ts";
-import type { Expectation } from "../kv/keys/operations.ts";
-import { KvClient } from "../kv/client.ts";
-import type { KvWrite, PutOptions } from "../kv/keys/calls.ts";
-import type { VersionedValue } from "../kv/keys/results.ts";
+import type { KvValue } from "../kv/protocol/values.ts";
+import { MAX_KEY_TTL_MS } from "../kv/protocol/keys.ts";
+import type { Expectation } from "../kv/protocol/keys.ts";
+import { KvClient } from "../kv/client/client.ts";
+import type { KvWrite, PutOptions } from "../kv/client/keys.ts";
+import type { VersionedValue } from "../kv/protocol/results.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
-import type { KvEvent } from "../kv/watch/change-reader.ts";
+import type { KvEvent } from "../kv/client/watch.ts";
 import { CLIENT_OPTIONS, clientOptions, integer, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";
 import { abortOn } from "./signals.ts";

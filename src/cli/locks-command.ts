@@ -1,8 +1,8 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
-import { CoordinationCalls } from "../kv/coordination-calls.ts";
-import type { LockEntry, LockList } from "../kv/locks/queries.ts";
-import { storeCalls } from "../kv/propose.ts";
+import { CoordinationCalls } from "../kv/client/coordination-calls.ts";
+import type { LockEntry, LockList } from "../kv/protocol/locks-queries.ts";
+import { storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall, UsageError } from "./failures.ts";

@@ -5,7 +5,7 @@ import { decodeSessionCommand } from "../client/session-command.ts";
 import { nameOf } from "../core/founding.ts";
 import { has, membersOf } from "../core/membership.ts";
 import type { Configuration, Entry } from "../core/types.ts";
-import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../kv/command-codec.ts";
+import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../kv/protocol/commands.ts";
 import { isObject } from "../util/check-options.ts";
 
 /** Maximum length of the description of an entry. */

@@ -6,7 +6,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { CounterState } from "../dashboard/state.ts";
 import { systemClock } from "../interfaces/clock.ts";
-import { KvClient } from "../kv/client.ts";
+import { KvClient } from "../kv/client/client.ts";
 
 const KEY = "playground/counter";
 

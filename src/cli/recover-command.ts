@@ -4,7 +4,7 @@ import { basename, resolve } from "node:path";
 import { membersOf } from "../core/membership.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import type { Storage } from "../interfaces/storage.ts";
-import { STORE_NAME } from "../kv/command-codec.ts";
+import { STORE_NAME } from "../kv/protocol/commands.ts";
 import { idOf } from "../node/members.ts";
 import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/recovery.ts";
 import type { Survivor } from "../node/recovery.ts";

@@ -1,7 +1,7 @@
 /** `quorate schedules`: lists the schedules of jobs with their next occurrences. */
 
-import { listSchedules } from "../kv/jobs/schedule.ts";
-import { storeCalls } from "../kv/propose.ts";
+import { listSchedules } from "../kv/client/jobs/schedules.ts";
+import { storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
 import { reportFailedCall } from "./failures.ts";

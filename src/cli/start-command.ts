@@ -10,7 +10,7 @@ import { onAbort } from "../util/abort.ts";
 import { integer, parse, required } from "./arguments.ts";
 import { describeFailure } from "./failures.ts";
 import { DEFAULT_BASE_PORT, DEFAULT_ENDPOINTS } from "./help.ts";
-import { KvClient } from "../kv/client.ts";
+import { KvClient } from "../kv/client/client.ts";
 import { LocalCluster, MEMBER_IDS, memberIds } from "./local-cluster.ts";
 import type { Leadership } from "./local-cluster.ts";
 import { LocalPlayground } from "./playground.ts";

@@ -1,8 +1,8 @@
 /** Reads and changes keys for the page. Values are sent as text, because JSON has no bytes. */
 
-import type { KvClient } from "../kv/client.ts";
-import type { Expectation } from "../kv/keys/operations.ts";
-import type { KvValue } from "../kv/keys/values.ts";
+import type { KvClient } from "../kv/client/client.ts";
+import type { Expectation } from "../kv/protocol/keys.ts";
+import type { KvValue } from "../kv/protocol/values.ts";
 import type { KeyChange, KeyPage, ShownKey } from "./state.ts";
 
 /** Number of keys that are read at a time. */

@@ -1,8 +1,8 @@
 /** Lists the locks for the page. */
 
 import type { CallOptions } from "../client/options.ts";
-import type { CoordinationCalls } from "../kv/coordination-calls.ts";
-import type { LockEntry } from "../kv/locks/queries.ts";
+import type { CoordinationCalls } from "../kv/client/coordination-calls.ts";
+import type { LockEntry } from "../kv/protocol/locks-queries.ts";
 import type { LockHolder, LockList, LockState } from "./state.ts";
 
 /** Maximum number of holders and waiting processes that are read at a time. */

@@ -2,7 +2,7 @@
 
 import type { RemoteStatus } from "../client/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import { STORE_NAME } from "../kv/command-codec.ts";
+import { STORE_NAME } from "../kv/protocol/commands.ts";
 import type { Control, Member } from "./state.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";

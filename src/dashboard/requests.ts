@@ -2,7 +2,7 @@
 
 import type { Calls } from "../client/calls.ts";
 import { isRaftError, messageOf } from "../errors.ts";
-import type { KvClient } from "../kv/client.ts";
+import type { KvClient } from "../kv/client/client.ts";
 import { changeKey, listKeys, readKey } from "./keys.ts";
 import { MEMBER_ACTIONS } from "./playground.ts";
 import type { Playground } from "./playground.ts";

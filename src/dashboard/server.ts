@@ -10,8 +10,8 @@ import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } fro
 import type { AddressInfo, Socket } from "node:net";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
-import { KvClient } from "../kv/client.ts";
-import { storeCalls } from "../kv/propose.ts";
+import { KvClient } from "../kv/client/client.ts";
+import { storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { connectionLimits } from "../transport/tcp-limits.ts";
 import type { TlsOptions } from "../transport/tls.ts";

@@ -1,7 +1,7 @@
 /** Exports of `quorate/kv`. */
 
-export { KvClient } from "./client.ts";
-export type { KvClientOptions } from "./client.ts";
+export { KvClient } from "./client/client.ts";
+export type { KvClientOptions } from "./client/client.ts";
 export type {
   KvIncrement,
   KvRange,
@@ -11,7 +11,7 @@ export type {
   PutOptions,
   Transaction,
   WriteOptions,
-} from "./keys/calls.ts";
+} from "./client/keys.ts";
 export type { CallOptions, ClientOptions, ReadCallOptions } from "../client/options.ts";
 export type { RemoteStatus } from "../client/status.ts";
 export type {
@@ -21,31 +21,31 @@ export type {
   NewMember,
 } from "../interfaces/members.ts";
 
-export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH } from "./keys/values.ts";
-export { MAX_TRANSACTION_ITEMS } from "./keys/transaction-codec.ts";
-export type { TransactionClient } from "./keys/transaction-function.ts";
-export type { KvValue } from "./keys/values.ts";
-export type { Condition, Expectation, Expiry, KvOperation } from "./keys/operations.ts";
-export type { KvQuery, RangeOptions } from "./keys/queries.ts";
-export type { KvAnswer, KvEntry, KvOperationResult, VersionedValue } from "./keys/results.ts";
-export type { KvResult } from "./command-codec.ts";
+export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH } from "./protocol/values.ts";
+export { MAX_TRANSACTION_ITEMS } from "./protocol/transactions.ts";
+export type { TransactionClient } from "./client/transactions.ts";
+export type { KvValue } from "./protocol/values.ts";
+export type { Condition, Expectation, Expiry, KvOperation } from "./protocol/keys.ts";
+export type { KvQuery, RangeOptions } from "./protocol/keys-queries.ts";
+export type { KvAnswer, KvEntry, KvOperationResult, VersionedValue } from "./protocol/results.ts";
+export type { KvResult } from "./protocol/commands.ts";
 
-export type { CacheOptions, KvCache } from "./watch/cache.ts";
-export type { KvEvent } from "./watch/change-reader.ts";
-export type { KvChange } from "./watch/changes.ts";
-export type { WatchOptions } from "./watch/watch.ts";
+export type { CacheOptions, KvCache } from "./client/cache.ts";
+export type { KvEvent } from "./client/watch.ts";
+export type { KvChange } from "./protocol/changes-changes.ts";
+export type { WatchOptions } from "./client/watch-watch.ts";
 
-export type { JobHandler, KvJob } from "./jobs/client-attempt.ts";
-export type { KvJobEvent } from "./jobs/client-events.ts";
+export type { JobHandler, KvJob } from "./client/jobs/attempt.ts";
+export type { KvJobEvent } from "./client/jobs/attempt-client-events.ts";
 export type {
   JobOptions,
   KvEnqueue,
   KvJobOperation,
   KvPublish,
   MessageOptions,
-} from "./jobs/client-operations.ts";
-export type { KvDeletedDeadLetters } from "./jobs/lists.ts";
-export type { JobPriority } from "./jobs/operations.ts";
+} from "./client/jobs/operations.ts";
+export type { KvDeletedDeadLetters } from "./client/jobs/lists.ts";
+export type { JobPriority } from "./protocol/job-operations.ts";
 export type {
   EnqueueOptions,
   KvDeadLetter,
@@ -54,19 +54,24 @@ export type {
   KvQueueStatus,
   QueueOptions,
   WorkOptions,
-} from "./jobs/queue-handle.ts";
-export { saga } from "./jobs/saga.ts";
-export type { SagaContext, SagaStep } from "./jobs/saga.ts";
-export type { ScheduleOptions } from "./jobs/schedule.ts";
-export type { KvTopic, PublishOptions } from "./jobs/topic.ts";
-export type { TransactionWrites } from "./keys/collected-writes.ts";
+} from "./client/jobs/queue.ts";
+export { saga } from "./client/jobs/saga.ts";
+export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
+export type { ScheduleOptions } from "./client/jobs/schedules.ts";
+export type { KvTopic, PublishOptions } from "./client/jobs/queue-topic.ts";
+export type { TransactionWrites } from "./client/transactions-collected-writes.ts";
 
-export type { GrantLeaseOptions, KvLease } from "./leases/client-leases.ts";
-export type { ElectionCallOptions, ElectionOptions, KvElection, Leader } from "./locks/election.ts";
-export type { HeldLock } from "./locks/held-lock.ts";
-export type { KvLock, LockOptions, SemaphoreOptions } from "./locks/lock.ts";
-export type { KvRegistration, RegisterOptions } from "./registry/registration.ts";
-export type { KvService, PickOptions, ServiceInstance } from "./registry/service.ts";
+export type { GrantLeaseOptions, KvLease } from "./client/leases-client-leases.ts";
+export type {
+  ElectionCallOptions,
+  ElectionOptions,
+  KvElection,
+  Leader,
+} from "./client/election.ts";
+export type { HeldLock } from "./client/locks-held-lock.ts";
+export type { KvLock, LockOptions, SemaphoreOptions } from "./client/locks-lock.ts";
+export type { KvRegistration, RegisterOptions } from "./client/registry.ts";
+export type { KvService, PickOptions, ServiceInstance } from "./client/registry-service.ts";
 
 export { kvStore } from "./store.ts";
 export type { KvStore, KvStoreOptions } from "./store.ts";

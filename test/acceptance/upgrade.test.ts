@@ -18,7 +18,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../bench/quorate/build.ts";
 import { LocalCluster } from "../../src/cli/local-cluster.ts";
 import { isRaftError } from "../../src/errors.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
 
 const commit = process.env["COMMIT"] ?? "HEAD";

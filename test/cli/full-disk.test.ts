@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { TcpClientLink } from "../../src/transport/tcp-client.ts";
 import { failureOf } from "../node/support/outcome.ts";
 import { freePorts, PATIENCE_MS, quorate, startMember, temporaryFolder } from "./support.ts";

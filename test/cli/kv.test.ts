@@ -6,11 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import type { Calls } from "../../src/client/calls.ts";
-import { KvClient } from "../../src/kv/client.ts";
-import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
-import { saga } from "../../src/kv/jobs/saga.ts";
-import type { LockMode } from "../../src/kv/locks/commands.ts";
-import { storeCalls } from "../../src/kv/propose.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import { CoordinationCalls } from "../../src/kv/client/coordination-calls.ts";
+import { saga } from "../../src/kv/client/jobs/saga.ts";
+import type { LockMode } from "../../src/kv/protocol/locks.ts";
+import { storeCalls } from "../../src/kv/client/calls.ts";
 import {
   clusterArguments,
   endpointsFrom,

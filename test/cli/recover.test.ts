@@ -10,7 +10,7 @@ import { recoverFolders } from "../../src/cli/recover-command.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import type { StoredState } from "../../src/core/types.ts";
 import { isRaftError } from "../../src/errors.ts";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
 import { command, configuration, hard, write } from "../storage/support.ts";
 import { temporaryFolder } from "./support.ts";

@@ -4,7 +4,7 @@ import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freeBasePort } from "../../src/cli/ports.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import {
   endpointsFrom,
   PATIENCE_MS,

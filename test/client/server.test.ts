@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { RaftError } from "../../src/errors.ts";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import { serveClient } from "../../src/client/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../src/client/server.ts";

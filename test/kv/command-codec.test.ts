@@ -8,10 +8,10 @@ import {
   encodeCommand,
   FORMAT_VERSION,
   versionIn,
-} from "../../src/kv/command-codec.ts";
-import type { CommandType, KvCommand } from "../../src/kv/command-codec.ts";
-import { KvMachine } from "../../src/kv/machine.ts";
-import { machineQueryFrom } from "../../src/kv/queries.ts";
+} from "../../src/kv/protocol/commands.ts";
+import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
+import { KvMachine } from "../../src/kv/machine/machine.ts";
+import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
 import { encode } from "../../src/util/msgpack.ts";
 import { command } from "./support/histories.ts";
 

@@ -1,9 +1,9 @@
 /** Tests of the client's calls for leases and locks with a real member. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client.ts";
-import { CoordinationCalls } from "../../src/kv/coordination-calls.ts";
-import { storeCalls } from "../../src/kv/propose.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import { CoordinationCalls } from "../../src/kv/client/coordination-calls.ts";
+import { storeCalls } from "../../src/kv/client/calls.ts";
 import { failure, setUp } from "./support/client.ts";
 import { SoloMember } from "./support/solo-member.ts";
 

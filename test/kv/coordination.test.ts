@@ -1,8 +1,8 @@
 /** Tests of locks, elections and services with a cluster of real members. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client.ts";
-import type { HeldLock } from "../../src/kv/locks/held-lock.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import type { HeldLock } from "../../src/kv/client/locks-held-lock.ts";
 import { onAbort } from "../../src/util/abort.ts";
 import { World } from "./support/world.ts";
 

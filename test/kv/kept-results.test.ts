@@ -2,12 +2,12 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
-import { KvMachine } from "../../src/kv/machine.ts";
+import { KvMachine } from "../../src/kv/machine/machine.ts";
 import { withSessions } from "../../src/client/sessions.ts";
 import type { LoggedResult } from "../../src/client/sessions.ts";
-import type { KvCommand } from "../../src/kv/command-codec.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import type { SessionResult } from "../../src/client/session-result.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 

@@ -5,9 +5,9 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { RaftNode } from "../../src/index.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { kvStore } from "../../src/kv/store.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/keys/values.ts";
+import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
 import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
 import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import { withClients } from "../../src/client/with-clients.ts";
-import type { KvClient } from "../../src/kv/client.ts";
+import type { KvClient } from "../../src/kv/client/client.ts";
 import { MemoryDisk } from "../../src/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";

@@ -1,7 +1,7 @@
 /** Tests the whole key-value store: a client and three nodes, with a network and disks in memory. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";

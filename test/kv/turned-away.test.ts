@@ -6,7 +6,7 @@ import type { AddressInfo, Server } from "node:net";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import type { RaftError } from "../../src/errors.ts";
 import { RaftNode } from "../../src/index.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 import { frameOf } from "../../src/transport/frame.ts";
 import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";

@@ -12,7 +12,7 @@ import {
 import { Counter } from "prom-client";
 import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../src/cli/ports.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { Metrics } from "../../src/metrics/index.ts";
 import { Histogram, Metric } from "../../src/metrics/prometheus.ts";

@@ -10,7 +10,7 @@ import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import type { SessionCommand } from "../../src/client/session-command.ts";
 import type { SessionResult } from "../../src/client/session-result.ts";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { MEMBER_IDS } from "../../src/cli/local-cluster.ts";
 import { freeBasePort } from "../../src/cli/ports.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import {
   PATIENCE_MS,
   Program,

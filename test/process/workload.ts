@@ -6,7 +6,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { LogIndex } from "../../src/core/types.ts";
 import { isRaftError, RaftError } from "../../src/errors.ts";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import { TcpClientLink } from "../../src/transport/tcp.ts";
 import { Ledger, tokenText } from "./ledger.ts";

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../src/client/session-command.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { encodeCommand } from "../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import { levelTables } from "../../src/tables/level.ts";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../src/kv/client.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
 import { TcpClientLink } from "../../src/transport/tcp.ts";
 
 const SCRIPT = fileURLToPath(new URL("few-files-process.mjs", import.meta.url));

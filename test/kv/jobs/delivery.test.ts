@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../src/interfaces/clock.ts";
 import type { DurableState } from "../../../src/interfaces/state-machine.ts";
-import type { WorkerId } from "../../../src/kv/jobs/commands.ts";
+import type { WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { QueueStore } from "../support/queue-store.ts";

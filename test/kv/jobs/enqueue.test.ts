@@ -1,8 +1,8 @@
 /** Tests of the operations that add jobs, and of the commands for people. */
 
 import { expect, test } from "vitest";
-import { MAX_SUBSCRIPTIONS, MAX_WAITING } from "../../../src/kv/jobs/jobs.ts";
-import type { TransactionOperation } from "../../../src/kv/keys/transaction-codec.ts";
+import { MAX_SUBSCRIPTIONS, MAX_WAITING } from "../../../src/kv/machine/jobs/jobs.ts";
+import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const enqueue = { type: "enqueue", queue: "q", id: "a", data: "1" } as const;

@@ -2,11 +2,11 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../sim/kv/naive-jobs.ts";
 import { StoreModel } from "../../../sim/kv/store-model.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import type { JobEnd, WorkerId } from "../../../src/kv/jobs/commands.ts";
-import { PRIORITIES } from "../../../src/kv/jobs/operations.ts";
-import type { JobOperation } from "../../../src/kv/jobs/operations.ts";
-import type { JobStatus } from "../../../src/kv/jobs/queries.ts";
+import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import type { JobEnd, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import { PRIORITIES } from "../../../src/kv/protocol/job-operations.ts";
+import type { JobOperation } from "../../../src/kv/protocol/job-operations.ts";
+import type { JobStatus } from "../../../src/kv/protocol/jobs-queries.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];

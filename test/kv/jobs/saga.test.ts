@@ -1,9 +1,9 @@
 /** Tests of sagas. Their steps write to a list, so each test shows what has run and in which order. */
 
 import { afterEach, expect, test } from "vitest";
-import type { JobHandler } from "../../../src/kv/jobs/client-attempt.ts";
-import { saga } from "../../../src/kv/jobs/saga.ts";
-import type { SagaContext, SagaStep } from "../../../src/kv/jobs/saga.ts";
+import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
+import { saga } from "../../../src/kv/client/jobs/saga.ts";
+import type { SagaContext, SagaStep } from "../../../src/kv/client/jobs/saga.ts";
 import { abortOf, WorkerWorld } from "../support/workers.ts";
 
 let world: WorkerWorld;

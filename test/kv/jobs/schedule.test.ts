@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { Calls } from "../../../src/client/calls.ts";
-import { listSchedules } from "../../../src/kv/jobs/schedule.ts";
-import type { ScheduleOptions } from "../../../src/kv/jobs/schedule.ts";
-import type { ScheduleStatus } from "../../../src/kv/jobs/schedule-commands.ts";
+import { listSchedules } from "../../../src/kv/client/jobs/schedules.ts";
+import type { ScheduleOptions } from "../../../src/kv/client/jobs/schedules.ts";
+import type { ScheduleStatus } from "../../../src/kv/protocol/schedules.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 

@@ -1,11 +1,11 @@
 /** Tests of schedules and appointments, with a leader whose wall clock the test sets. */
 
 import { expect, test } from "vitest";
-import { FORMAT_VERSION } from "../../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import { MAX_WAITING } from "../../../src/kv/jobs/jobs.ts";
-import type { SetScheduleCommand } from "../../../src/kv/jobs/schedule-commands.ts";
-import { MAX_SCHEDULES } from "../../../src/kv/jobs/schedules.ts";
+import { FORMAT_VERSION } from "../../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import { MAX_WAITING } from "../../../src/kv/machine/jobs/jobs.ts";
+import type { SetScheduleCommand } from "../../../src/kv/protocol/schedules.ts";
+import { MAX_SCHEDULES } from "../../../src/kv/machine/jobs/schedules.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 import { countingTables } from "../support/counting-tables.ts";
 import { QueueStore } from "../support/queue-store.ts";

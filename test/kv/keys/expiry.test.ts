@@ -1,9 +1,9 @@
 /** Tests of keys that expire. */
 
 import { expect, test } from "vitest";
-import type { KvOperation } from "../../../src/kv/keys/operations.ts";
+import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
 import { systemClock } from "../../../src/interfaces/clock.ts";
-import { KvMachine } from "../../../src/kv/machine.ts";
+import { KvMachine } from "../../../src/kv/machine/machine.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { TestStore, turnsUntil } from "../support/test-store.ts";

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Tables } from "../../../src/interfaces/tables.ts";
-import { Deadlines } from "../../../src/kv/leases/deadlines.ts";
-import type { Deadline } from "../../../src/kv/leases/deadlines.ts";
+import { Deadlines } from "../../../src/kv/machine/deadlines.ts";
+import type { Deadline } from "../../../src/kv/machine/deadlines.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 
 async function takeDue(deadlines: Deadlines, time: number): Promise<Deadline[]> {

@@ -1,9 +1,9 @@
 /** Tests of the queries for locks, and of those that wait. */
 
 import { expect, test } from "vitest";
-import type { RequestId } from "../../../src/kv/locks/commands.ts";
-import type { LockQuery } from "../../../src/kv/locks/queries.ts";
-import { KvMachine } from "../../../src/kv/machine.ts";
+import type { RequestId } from "../../../src/kv/protocol/locks.ts";
+import type { LockQuery } from "../../../src/kv/protocol/locks-queries.ts";
+import { KvMachine } from "../../../src/kv/machine/machine.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
 import { answerOf } from "../../support/waits.ts";

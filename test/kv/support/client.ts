@@ -2,7 +2,7 @@
 
 import type { RaftError } from "../../../src/errors.ts";
 import type { ClientOptions } from "../../../src/client/options.ts";
-import { KvClient } from "../../../src/kv/client.ts";
+import { KvClient } from "../../../src/kv/client/client.ts";
 import type { KvStoreOptions } from "../../../src/kv/store.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { ManualClock } from "./manual-clock.ts";

@@ -1,10 +1,10 @@
 /** Random commands. They use few keys, so that they affect each other, and values of all types. */
 
 import * as fc from "fast-check";
-import type { KvValue } from "../../../src/kv/keys/values.ts";
-import type { Expectation, KvOperation } from "../../../src/kv/keys/operations.ts";
-import type { TransactionCommand } from "../../../src/kv/keys/transaction-codec.ts";
-import type { KvQuery } from "../../../src/kv/keys/queries.ts";
+import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { Expectation, KvOperation } from "../../../src/kv/protocol/keys.ts";
+import type { TransactionCommand } from "../../../src/kv/protocol/transactions.ts";
+import type { KvQuery } from "../../../src/kv/protocol/keys-queries.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");
 

@@ -1,10 +1,10 @@
 /** A state machine with short methods for queues and workers. */
 
 import type { Tables } from "../../../src/interfaces/tables.ts";
-import type { KvResult } from "../../../src/kv/command-codec.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
-import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/jobs/commands.ts";
-import type { EnqueueOperation } from "../../../src/kv/jobs/operations.ts";
+import type { KvResult } from "../../../src/kv/protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
+import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { EnqueueOperation } from "../../../src/kv/protocol/job-operations.ts";
 import type {
   AnswerOfJobs,
   ClaimedJob,
@@ -12,8 +12,8 @@ import type {
   JobStatus,
   QueryForJobs,
   QueueStatus,
-} from "../../../src/kv/jobs/queries.ts";
-import { KvMachine } from "../../../src/kv/machine.ts";
+} from "../../../src/kv/protocol/jobs-queries.ts";
+import { KvMachine } from "../../../src/kv/machine/machine.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { TestStore } from "./test-store.ts";
 import { answerOf, withoutWait } from "../../support/waits.ts";

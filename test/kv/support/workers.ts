@@ -2,14 +2,14 @@
 
 import { answerOf } from "../../support/waits.ts";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { JobHandler } from "../../../src/kv/jobs/client-attempt.ts";
-import type { KvJobEvent } from "../../../src/kv/jobs/client-events.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
-import type { JobEnd, QueueSettings } from "../../../src/kv/jobs/commands.ts";
-import { JobIds } from "../../../src/kv/jobs/job-ids.ts";
-import { Worker } from "../../../src/kv/jobs/worker.ts";
-import type { WorkerSettings } from "../../../src/kv/jobs/worker.ts";
-import type { KvValue } from "../../../src/kv/keys/values.ts";
+import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
+import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt-client-events.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
+import type { JobEnd, QueueSettings } from "../../../src/kv/protocol/jobs.ts";
+import { JobIds } from "../../../src/kv/client/jobs/operations-job-ids.ts";
+import { Worker } from "../../../src/kv/client/jobs/worker.ts";
+import type { WorkerSettings } from "../../../src/kv/client/jobs/worker.ts";
+import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
 import { FakeMembers, TestClient } from "./fake-members.ts";
 import { ManualClock } from "./manual-clock.ts";

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { Calls } from "../../../src/client/calls.ts";
 import { RaftError } from "../../../src/errors.ts";
-import { KvCache } from "../../../src/kv/watch/cache.ts";
-import type { ChangeReader, Step } from "../../../src/kv/watch/change-reader.ts";
+import { KvCache } from "../../../src/kv/client/cache.ts";
+import type { ChangeReader, Step } from "../../../src/kv/client/watch.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 
 /** Returns the state at a log index, which is also the value of the only key. */

@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvOperation } from "../../../src/kv/keys/operations.ts";
-import type { KvValue } from "../../../src/kv/keys/values.ts";
-import type { KvEvent } from "../../../src/kv/watch/change-reader.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
+import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
+import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { KvEvent } from "../../../src/kv/client/watch.ts";
 import { compareText } from "../../../src/util/text.ts";
 import { seededRandom } from "../../support/random.ts";
 import { outcome, setUp } from "../support/client.ts";

@@ -3,10 +3,10 @@
 import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
 import { RaftError } from "../../../src/errors.ts";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvOperation } from "../../../src/kv/keys/operations.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
+import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
 import { kvStore } from "../../../src/kv/store.ts";
-import type { KvEvent } from "../../../src/kv/watch/change-reader.ts";
+import type { KvEvent } from "../../../src/kv/client/watch.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 

@@ -2,10 +2,14 @@
 
 import { expect, test } from "vitest";
 import type { Wait } from "../../../src/interfaces/waiting.ts";
-import { changesFrom } from "../../../src/kv/watch/change-codec.ts";
-import type { Changes, ChangesAnswer, Selection } from "../../../src/kv/watch/changes.ts";
-import { PROGRESS_EVERY_MS } from "../../../src/kv/watch/waiting-polls.ts";
-import { Watches } from "../../../src/kv/watch/watches.ts";
+import { changesFrom } from "../../../src/kv/protocol/changes.ts";
+import type {
+  Changes,
+  ChangesAnswer,
+  Selection,
+} from "../../../src/kv/protocol/changes-changes.ts";
+import { PROGRESS_EVERY_MS } from "../../../src/kv/machine/watch/waiting-polls.ts";
+import { Watches } from "../../../src/kv/machine/watch/watches.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { answerOf } from "../../support/waits.ts";
 

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/custom/index.ts";
 import type { JobsEnd, SimulateJobsOptions } from "../../../sim/custom/index.ts";
-import type { KvJob } from "../../../src/kv/jobs/client-attempt.ts";
-import { saga } from "../../../src/kv/jobs/saga.ts";
+import type { KvJob } from "../../../src/kv/client/jobs/attempt.ts";
+import { saga } from "../../../src/kv/client/jobs/saga.ts";
 
 interface Order {
   readonly order: number;

@@ -5,7 +5,7 @@ import { HistoryRecorder } from "../../../sim/history/history.ts";
 import type { Operation } from "../../../sim/history/history.ts";
 import { RecordedClient } from "../../../sim/history/recorded-client.ts";
 import { RaftError } from "../../../src/errors.ts";
-import type { KvClient } from "../../../src/kv/client.ts";
+import type { KvClient } from "../../../src/kv/client/client.ts";
 
 const key = "k";
 

@@ -12,11 +12,11 @@ import { problemOf } from "../../../sim/kv/schedule-checks.ts";
 import { counterOf, orderOf } from "../../../sim/kv/worker-program.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/jobs/commands.ts";
-import type { QueueSettings } from "../../../src/kv/jobs/commands.ts";
-import type { TransactionOperation } from "../../../src/kv/keys/transaction-codec.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
+import type { QueueSettings } from "../../../src/kv/protocol/jobs.ts";
+import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;

@@ -8,8 +8,8 @@ import type { Step } from "../../../sim/kv/process.ts";
 import { ProgramChecks } from "../../../sim/kv/program-checks.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
-import type { KvCommand } from "../../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;

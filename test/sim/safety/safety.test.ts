@@ -15,7 +15,7 @@ import { newProgress } from "../../../src/core/progress.ts";
 import { Raft } from "../../../src/core/raft.ts";
 import type { RaftState } from "../../../src/core/state.ts";
 import type { Configuration, ConfigurationEntry, Entry } from "../../../src/core/types.ts";
-import { encodeCommand } from "../../../src/kv/command-codec.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/client/session-command.ts";
 import type { Change } from "../../../src/storage/log/changes.ts";
 import { encodeEntries } from "../../../src/util/entry-codec.ts";

@@ -1,0 +1,164 @@
+/** A copy of some keys in the memory of a client, which follows every change. */
+
+import { callRules } from "../../client/calls.ts";
+import type { Calls } from "../../client/calls.ts";
+import type { CallOptions } from "../../client/options.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import { onAbort } from "../../util/abort.ts";
+import { checkOptions, integer, throwIfInvalid } from "../../util/check-options.ts";
+import { prefixRule } from "../protocol/changes-changes.ts";
+import type { KvChange } from "../protocol/changes-changes.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { CallLimit, pause } from "./call-limit.ts";
+import { ChangeReader } from "./watch.ts";
+import type { Position, Step } from "./watch.ts";
+
+/** Options for `cache`. `timeoutMs` limits each request for a part of the state, and not the whole call. */
+export interface CacheOptions extends CallOptions {
+  /** The cache has all keys that begin with this text. The empty text selects all keys. */
+  readonly prefix: string;
+}
+
+/** Time in milliseconds before a cache tries again after all members have refused the client. */
+const RETRY_MS = 1000;
+
+/** Loads the keys. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
+export async function loadCache(calls: Calls, options: CacheOptions): Promise<KvCache> {
+  checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
+  const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
+  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix });
+  return new KvCache(calls, reader, await reader.state({ signal, timeoutMs }));
+}
+
+/**
+ * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together.
+ *
+ * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
+ * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
+ */
+export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
+  readonly #calls: Calls;
+  readonly #reader: ChangeReader;
+  readonly #ending = new AbortController();
+  readonly #values = new Map<string, KvValue>();
+  #position: Position;
+
+  /** Use `KvClient.cache` instead. */
+  constructor(calls: Calls, reader: ChangeReader, { event, position }: Step) {
+    this.#calls = calls;
+    this.#reader = reader;
+    this.#position = position;
+    this.#change(event.changes);
+    const ignore = onAbort(calls.closing, () => this.close());
+    void this.#follow().finally(ignore);
+  }
+
+  /**
+   * Resolves when the cache contains every change up to this log index, for example that of a write. Rejects like a read, and with
+   * `RAFT_STOPPED` if the cache is closed. `timeoutMs` limits the whole call.
+   */
+  async reached(index: LogIndex, options: CallOptions = {}): Promise<void> {
+    throwIfInvalid(integer(0)("index", index));
+    checkOptions(options, callRules);
+    const { clock } = this.#calls.settings;
+    const { signal, timeoutMs = this.#calls.settings.timeoutMs } = options;
+    const problem = `the cache did not reach log index ${index}`;
+    const limit = new CallLimit(clock, { signal, timeoutMs }, problem);
+    try {
+      await this.#waitFor(index, limit.signal);
+    } catch (error) {
+      throw limit.signal.aborted ? limit.signal.reason : error;
+    } finally {
+      limit.dispose();
+    }
+  }
+
+  async #waitFor(index: LogIndex, signal: AbortSignal): Promise<void> {
+    // The first request does not wait for a change: perhaps only other keys have changed.
+    for (let wait = false; !this.#hasReached(index); wait = true) {
+      if (this.#ending.signal.aborted) throw rejection("RAFT_STOPPED", "the cache is closed");
+      this.#apply(await this.#reader.next(this.#position, wait, { signal }));
+    }
+  }
+
+  #hasReached(index: LogIndex): boolean {
+    return this.#position.index >= index && this.#position.timeline === this.#calls.timeline;
+  }
+
+  /** Stops following the store. The values stay as they are. Can be called more than once. */
+  close(): void {
+    this.#ending.abort();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  get size(): number {
+    return this.#values.size;
+  }
+
+  get(key: string): KvValue | undefined {
+    return this.#values.get(key);
+  }
+
+  has(key: string): boolean {
+    return this.#values.has(key);
+  }
+
+  forEach(
+    callback: (value: KvValue, key: string, map: ReadonlyMap<string, KvValue>) => void,
+  ): void {
+    for (const [key, value] of this.#values) callback(value, key, this);
+  }
+
+  keys(): MapIterator<string> {
+    return this.#values.keys();
+  }
+
+  values(): MapIterator<KvValue> {
+    return this.#values.values();
+  }
+
+  entries(): MapIterator<[string, KvValue]> {
+    return this.#values.entries();
+  }
+
+  [Symbol.iterator](): MapIterator<[string, KvValue]> {
+    return this.entries();
+  }
+
+  async #follow(): Promise<void> {
+    const { signal } = this.#ending;
+    while (!signal.aborted && !this.#calls.closing.aborted) {
+      try {
+        this.#apply(await this.#reader.next(this.#position, true, { signal }));
+      } catch {
+        // All members have refused this client, which an operator can correct.
+        await pause(this.#calls.settings.clock, RETRY_MS, signal);
+      }
+    }
+  }
+
+  /** Requests can overlap, so a part of an event may be known already. */
+  #apply({ event, position }: Step): void {
+    const { index, timeline } = this.#position;
+    const isSameTimeline = position.timeline === timeline;
+    if (isSameTimeline && position.index <= index) return;
+    if (event.type === "state") {
+      this.#values.clear();
+      this.#change(event.changes);
+    } else if (isSameTimeline) {
+      this.#change(event.changes.filter((change) => change.index > index));
+    } else return;
+    this.#position = position;
+  }
+
+  #change(changes: readonly KvChange[]): void {
+    for (const { type, key, value } of changes) {
+      if (type === "put") this.#values.set(key, value);
+      else this.#values.delete(key);
+    }
+  }
+}

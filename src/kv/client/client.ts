@@ -1,0 +1,400 @@
+/** The client of the key-value store: a `RaftClient` with a method for each operation. */
+
+import { Calls } from "../../client/calls.ts";
+import { RaftClient } from "../../client/client.ts";
+import type { CallOptions, ClientOptions, ReadCallOptions } from "../../client/options.ts";
+import type { RemoteStatus } from "../../client/status.ts";
+import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
+import { throwIfInvalid } from "../../util/check-options.ts";
+import type { Rules } from "../../util/check-options.ts";
+import { orReject } from "../../util/promises.ts";
+import type { Expectation, KvOperation } from "../protocol/keys.ts";
+import { rangeQuery } from "../protocol/keys-queries.ts";
+import type { RangeOptions } from "../protocol/keys-queries.ts";
+import { leaseTtlRule } from "../protocol/leases.ts";
+import type { TransactionCommand } from "../protocol/transactions.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { loadCache } from "./cache.ts";
+import type { CacheOptions, KvCache } from "./cache.ts";
+import { ask, proposeCommand, storeCalls } from "./calls.ts";
+import { CoordinationCalls } from "./coordination-calls.ts";
+import { KvElection } from "./election.ts";
+import type { ElectionOptions } from "./election.ts";
+import { JobIds } from "./jobs/operations-job-ids.ts";
+import { KvQueue } from "./jobs/queue.ts";
+import { KvTopic } from "./jobs/queue-topic.ts";
+import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
+import type { ScheduleOptions } from "./jobs/schedules.ts";
+import {
+  changeFrom,
+  numberIn,
+  putRules,
+  transactionCommand,
+  writeFrom,
+  writeRules,
+} from "./keys.ts";
+import type {
+  KvIncrement,
+  KvRange,
+  KvRead,
+  KvTransaction,
+  KvWrite,
+  PutOptions,
+  Transaction,
+  WriteOptions,
+} from "./keys.ts";
+import { ClientLeases, DEFAULT_TTL_MS } from "./leases-client-leases.ts";
+import type { GrantLeaseOptions, KvLease } from "./leases-client-leases.ts";
+import { LockRequests } from "./locks.ts";
+import { KvLock, lockFrom, semaphoreFrom } from "./locks-lock.ts";
+import type { LockOptions, SemaphoreOptions } from "./locks-lock.ts";
+import { register } from "./registry.ts";
+import type { KvRegistration, RegisterOptions } from "./registry.ts";
+import { KvService, prefixOf } from "./registry-service.ts";
+import { runTransaction } from "./transactions.ts";
+import type { TransactionClient } from "./transactions.ts";
+import type { KvEvent } from "./watch.ts";
+import { watch } from "./watch-watch.ts";
+import type { WatchOptions } from "./watch-watch.ts";
+
+/** Options for `KvClient.connect`. */
+export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
+  /**
+   * TTL in milliseconds of this client's lease, from 2,000 to 86,400,000 (24 hours). Default 15,000. The locks, elections and
+   * registrations of the client belong to this lease. If the process dies, they end after this time. If the cluster is unavailable for
+   * about as long, the client loses them.
+   */
+  readonly leaseTtlMs?: number | undefined;
+}
+
+/**
+ * A client of the key-value store.
+ *
+ * ```ts
+ * const client = KvClient.connect(["10.0.0.1:7000", "10.0.0.2:7000"]);
+ * await client.put("greeting", "hello");
+ * const { value } = await client.get("greeting");
+ * await client.close();
+ * ```
+ *
+ * Calls that do not await each other run concurrently and can take effect in any order. They reject with the same errors as those
+ * of a `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes
+ * what happens when the members change. If the members run another state machine than the store, all calls reject with
+ * `RAFT_WRONG_STATE_MACHINE`.
+ */
+export class KvClient implements AsyncDisposable {
+  readonly #calls: Calls;
+  readonly #client: RaftClient;
+  readonly #leases: ClientLeases;
+  readonly #ids: JobIds;
+  readonly #locks: LockRequests;
+
+  /** Creates a client, like `RaftClient.connect`. Throws `RAFT_INVALID_OPTION`. */
+  static connect(options: string | readonly string[] | KvClientOptions): KvClient {
+    const calls = storeCalls(options, { leaseTtlMs: leaseTtlRule });
+    const { leaseTtlMs = DEFAULT_TTL_MS } = options as Partial<KvClientOptions>;
+    const settings = { ...calls.settings, leaseTtlMs };
+    return new KvClient(calls, new ClientLeases(new CoordinationCalls(calls), settings));
+  }
+
+  /** Use `connect` instead. */
+  constructor(calls: Calls, leases: ClientLeases) {
+    // In JavaScript, nothing else prevents `new KvClient(endpoints)`.
+    if (!(calls instanceof Calls))
+      throwIfInvalid(["use KvClient.connect(...) instead of new KvClient(...)"]);
+    this.#calls = calls;
+    this.#ids = new JobIds(calls.settings);
+    this.#client = new RaftClient(calls);
+    this.#leases = leases;
+    this.#locks = new LockRequests(new CoordinationCalls(calls), leases);
+  }
+
+  /** Returns the value of a key. */
+  async get(key: string, options?: ReadCallOptions): Promise<KvRead> {
+    const { index, answer } = await ask(this.#calls, { type: "get", key }, options);
+    return { index, value: answer.found?.value, modifiedIndex: answer.found?.index };
+  }
+
+  /**
+   * Returns keys and their values in the order of the keys' UTF-16 code units. The result shows the store at a single
+   * moment.
+   */
+  async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange> {
+    const { index, answer } = await ask(this.#calls, rangeQuery(range), options);
+    return { index, entries: answer.entries, more: answer.more };
+  }
+
+  /**
+   * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
+   * `RAFT_LOST` if the lease has ended.
+   */
+  put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite> {
+    const put = { type: "put", key, value } as const;
+    // Most calls have no options, and merging objects takes longer than the rest of this method.
+    const operation = options === undefined ? put : { ...put, ...changeFrom(options) };
+    return this.#write(operation, options, putRules);
+  }
+
+  /** Deletes a key. The `status` is `"ok"` even if the key did not exist. */
+  delete(key: string, options?: WriteOptions): Promise<KvWrite> {
+    return this.#write({ type: "delete", key, previous: options?.previous }, options);
+  }
+
+  /**
+   * Sets the key to `value`, or deletes it if `value` is `undefined`, but only if its current state matches `expected`.
+   * Otherwise `status` is `"mismatch"`, and `previous` is the current value. The key can expire as with `put`.
+   */
+  compareAndSet(
+    key: string,
+    expected: Expectation,
+    value: KvValue | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite> {
+    const operation = { key, expected, value, ...changeFrom(options) };
+    return this.#write({ type: "compare-and-set", ...operation }, options, putRules);
+  }
+
+  /**
+   * Appends to a string or to bytes. If the key does not exist, `value` becomes its value. The `status` is
+   * `"wrong-type"` if the current value has another type, and `"too-large"` if the new value would be longer than
+   * `MAX_VALUE_LENGTH`.
+   */
+  append(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<KvWrite> {
+    return this.#write({ type: "append", key, value, previous: options?.previous }, options);
+  }
+
+  /**
+   * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. The `status` is
+   * `"wrong-type"` if the current value is not a safe integer, and `"too-large"` if the sum would not be one.
+   */
+  async increment(key: string, by: number = 1, options?: CallOptions): Promise<KvIncrement> {
+    const write = await this.#write({ type: "increment", key, by }, options);
+    return { ...write, value: write.status === "ok" ? numberIn(write.previous) + by : undefined };
+  }
+
+  /**
+   * Executes several operations that take effect together or not at all.
+   *
+   * ```ts
+   * const { status } = await client.transaction({
+   *   when: [{ key: "stock/7", expected: { type: "value", value: 3 } }],
+   *   then: [{ type: "put", key: "stock/7", value: 2 }],
+   *   else: [{ type: "get", key: "stock/7" }],
+   * });
+   * ```
+   *
+   * The `status` is `"committed"` if all conditions held, and `"conflict"` if one did not and `else` was executed. It is `"aborted"` if
+   * an operation failed; then nothing has changed. A transaction has at most 1,024 conditions and operations.
+   */
+  transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransaction>;
+  /**
+   * Calls a function that reads and writes keys, and resolves with its result after the writes have taken effect together.
+   *
+   * ```ts
+   * const answer = await client.transaction(async (tx) => {
+   *   const stock = await tx.get("stock/7");
+   *   if (stock === 0) return "sold out";
+   *   tx.increment("stock/7", -1);
+   *   return "ordered";
+   * });
+   * ```
+   *
+   * If another client has changed a value that the function has read, nothing is written and the function runs again, until `timeoutMs`
+   * has passed. So it must have no other effects. This also applies if it throws an error: then nothing is written, and the call rejects
+   * with this error only if all values that the function has read were current at the same moment.
+   *
+   * The call never settles while the function is running, even if the time has passed or `signal` has aborted. Then the calls of `tx`
+   * reject.
+   */
+  transaction<Value>(
+    run: (tx: TransactionClient) => Value | Promise<Value>,
+    options?: CallOptions,
+  ): Promise<Value>;
+  transaction(
+    transaction: Transaction | ((tx: TransactionClient) => unknown),
+    options?: CallOptions,
+  ): Promise<unknown> {
+    const { settings } = this.#calls;
+    const commit = (command: TransactionCommand, rest?: CallOptions): Promise<KvTransaction> =>
+      proposeCommand(this.#calls, command, rest, (result, index) => ({ index, ...result }));
+    if (typeof transaction === "function") {
+      const get: KvClient["get"] = (key, rest) => this.get(key, rest);
+      const store = { get, commit, ids: this.#ids, timeline: () => this.#calls.timeline };
+      return runTransaction(store, transaction, settings, options);
+    }
+    return orReject(() => commit(transactionCommand(transaction, this.#ids), options));
+  }
+
+  /**
+   * Delivers the state of a key, or of all keys with a prefix, and then every change.
+   *
+   * ```ts
+   * const config = new Map();
+   * for await (const event of client.watch({ prefix: "config/", signal })) {
+   *   if (event.type === "state") config.clear();
+   *   for (const { type, key, value } of event.changes) {
+   *     if (type === "put") config.set(key, value);
+   *     else config.delete(key);                        // "delete" or "expire"
+   *   }
+   * }
+   * ```
+   *
+   * The first event is the `state`, which includes all writes that were acknowledged before. Then each change arrives once and in log
+   * order, and all changes of one log index are in one event. The watch moves to another member if its member fails, and waits as
+   * long as there is no leader. If it is interrupted for so long, or its caller is so slow, that no member has all changes in
+   * between, it delivers the state again. So it does if the cluster was replaced or rolled back.
+   *
+   * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION`, and the same
+   * errors as a read if all members refuse the client or none has ever answered. If a client has more than 1,000 watches and caches,
+   * changes can be 10 seconds late.
+   */
+  watch(options: WatchOptions): AsyncIterableIterator<KvEvent> {
+    return watch(this.#calls, options);
+  }
+
+  /**
+   * Resolves with a read-only `Map` of all keys with a prefix, which follows every change like a watch. While the cluster is
+   * unavailable, the cache keeps its last values.
+   */
+  cache(options: CacheOptions): Promise<KvCache> {
+    return loadCache(this.#calls, options);
+  }
+
+  /**
+   * Creates a lease, which the client renews until it is released. Pass it to `put` and `compareAndSet`: when it ends, its keys are
+   * deleted. Rejects like a write.
+   */
+  grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
+    return this.#leases.grant(options);
+  }
+
+  /**
+   * Returns a lock. Call `run`, `acquire` or `tryAcquire` to request it. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await client.lock("invoices").run(async (lock) => {
+   *   await storage.write(rows, { token: lock.token, signal: lock.signal });
+   * });
+   * ```
+   */
+  lock(name: string, options: LockOptions = {}): KvLock {
+    return new KvLock(this.#locks, lockFrom(name, options));
+  }
+
+  /** Returns a semaphore. Request a permit like a lock. An exclusive lock with the same name waits until all permits are released. */
+  semaphore(name: string, options: SemaphoreOptions): KvLock {
+    return new KvLock(this.#locks, semaphoreFrom(name, options));
+  }
+
+  /**
+   * Returns an election, in which one of several clients becomes the leader. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await client.election("reports").run(async (leader) => {
+   *   await runCron({ token: leader.token, signal: leader.signal });
+   * }, { signal: shutdown });
+   * ```
+   */
+  election(name: string, options: ElectionOptions = {}): KvElection {
+    return new KvElection(this.#locks, this.#leases, this, name, options);
+  }
+
+  /**
+   * Registers this process as an instance of a service. If the lease is lost, for example because the process was blocked, the client
+   * registers it again. Resolves when the instance is registered. Rejects like a write.
+   */
+  register(service: string, options: RegisterOptions): Promise<KvRegistration> {
+    return register(this.#leases, this, service, options);
+  }
+
+  /** Resolves with the instances of a service, which follow the registry like a `cache`. */
+  async service(name: string, options?: CallOptions): Promise<KvService> {
+    const prefix = prefixOf(name);
+    const cache = await this.cache({ ...options, prefix });
+    return new KvService(cache, prefix, this.#calls.settings.random);
+  }
+
+  /**
+   * Returns a queue. Its workers, in any process, run the jobs that are added to it. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await client.queue("mail").enqueue({ order: 7 });
+   * await client.queue("mail").work(async (job) => send(job.data), { signal: shutdown });
+   * ```
+   */
+  queue<Data = unknown>(name: string): KvQueue<Data> {
+    return new KvQueue(this.#calls, this.#leases, this.#ids, name);
+  }
+
+  /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
+  topic<Data = unknown>(name: string): KvTopic<Data> {
+    return new KvTopic(this.#calls, this.#ids, name);
+  }
+
+  /**
+   * Adds a job to a queue at each occurrence of a cron expression. Every process can call this at its start: if the schedule already has these
+   * settings, nothing changes. Rejects like a write, and with `RAFT_INVALID_OPTION`, which names the wrong field of the expression.
+   *
+   * ```ts
+   * await client.schedule("report", { cron: "30 2 * * *", timeZone: "Europe/Berlin", queue: "reports" });
+   * ```
+   *
+   * The id of each job is the name of the schedule and the time in UTC, such as `"report/2030-01-01T01:30Z"`. Occurrences are as exact as the
+   * wall clock of the leader. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
+   * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
+   */
+  schedule(name: string, options: ScheduleOptions): Promise<void> {
+    return setSchedule(this.#calls, name, options);
+  }
+
+  /** Deletes a schedule. The jobs that it has added remain. */
+  unschedule(name: string, options?: CallOptions): Promise<void> {
+    return deleteSchedule(this.#calls, name, options);
+  }
+
+  /** Returns the status of the connected node, which is not necessarily the leader. */
+  status(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#client.status(options);
+  }
+
+  /** Waits until the cluster has a leader that answers, and returns the status of that leader. */
+  waitForLeader(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#client.waitForLeader(options);
+  }
+
+  /** Adds and removes members; see `RaftClient.changeMembers`. */
+  changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {
+    return this.#client.changeMembers(change, options);
+  }
+
+  /** Cancels the change of the members that is in progress; see `RaftClient.cancelMemberChange`. */
+  cancelMemberChange(options?: CallOptions): Promise<MembersChanged> {
+    return this.#client.cancelMemberChange(options);
+  }
+
+  /** Transfers the leadership to the voter `target`, or to the most up-to-date one; see `RaftClient.transferLeadership`. */
+  transferLeadership(target?: string, options?: CallOptions): Promise<void> {
+    return this.#client.transferLeadership(target, options);
+  }
+
+  /**
+   * Ends all leases, locks, elections, registrations and workers of this client, then closes all connections. The jobs of its workers run
+   * elsewhere. Unfinished calls reject with `RAFT_STOPPED`. Can be called more than once.
+   */
+  async close(): Promise<void> {
+    await this.#leases.close();
+    await this.#client.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #write(
+    operation: KvOperation,
+    options: CallOptions | undefined,
+    rules: Rules = writeRules,
+  ): Promise<KvWrite> {
+    return proposeCommand(this.#calls, operation, options, writeFrom, rules);
+  }
+}

@@ -1,0 +1,185 @@
+/** Elects one client among several. The leader holds a lock, and writes its value to a key with the same name. */
+
+import { hostname } from "node:os";
+import type { LogIndex } from "../../core/types.ts";
+import { messageOf } from "../../errors.ts";
+import {
+  abortSignal,
+  anyFunction,
+  checkOptions,
+  throwIfInvalid,
+} from "../../util/check-options.ts";
+import type { Rule } from "../../util/check-options.ts";
+import { nameAfter } from "../protocol/locks.ts";
+import { valueFrom } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { CallLimit, pause } from "./call-limit.ts";
+import { Events } from "./call-limit-events.ts";
+import type { ClientLeases } from "./leases-client-leases.ts";
+import { LeasedKey } from "./leases-leased-key.ts";
+import type { KeyCalls } from "./leases-leased-key.ts";
+import type { LockOfClient, LockRequests } from "./locks.ts";
+import type { LockHandle } from "./locks-held-lock.ts";
+import type { KvEvent } from "./watch.ts";
+import type { WatchOptions } from "./watch-watch.ts";
+
+/** Options for `election`. */
+export interface ElectionOptions {
+  /** The value that `watch` returns while this client leads, for example its address. Default: the name of the host. */
+  readonly value?: KvValue | undefined;
+}
+
+/** Options for `run` and `watch`. */
+export interface ElectionCallOptions {
+  /** Ends the call, without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The leadership of this client. */
+export interface Leader {
+  /** The fencing token, like that of a lock. It is higher than the tokens of all earlier leaders. */
+  readonly token: LogIndex;
+  /** Aborts when the leadership is lost, or when the `signal` of `run` aborts. */
+  readonly signal: AbortSignal;
+}
+
+/** The methods of a `KvClient` that an election needs. */
+export interface ElectionCalls extends KeyCalls {
+  watch(options: WatchOptions): AsyncIterable<KvEvent>;
+}
+
+const PREFIX = "_election/";
+
+/** Time in milliseconds until a client is a candidate again. */
+const RETRY_MS = 1000;
+
+const valueRule: Rule = (name, value) => {
+  try {
+    valueFrom(value);
+    return [];
+  } catch (error) {
+    return [`${name} is invalid: ${messageOf(error)}`];
+  }
+};
+
+/** An election, in which several clients are candidates and one of them leads. */
+export class KvElection {
+  readonly #requests: LockRequests;
+  readonly #leases: ClientLeases;
+  readonly #client: ElectionCalls;
+  readonly #lock: LockOfClient;
+  readonly #value: KvValue;
+
+  /** Use `KvClient.election` instead. Throws `RAFT_INVALID_OPTION`. */
+  constructor(
+    requests: LockRequests,
+    leases: ClientLeases,
+    client: ElectionCalls,
+    name: string,
+    options: ElectionOptions,
+  ) {
+    throwIfInvalid(nameAfter(PREFIX)("the name of an election", name));
+    checkOptions(options, { value: valueRule });
+    this.#requests = requests;
+    this.#leases = leases;
+    this.#client = client;
+    this.#lock = { name: `${PREFIX}${name}`, mode: "write", permits: undefined };
+    this.#value = options.value ?? hostname();
+  }
+
+  /**
+   * Waits until this client is elected, and calls a function. The client leads until the function has ended. Resolves then, or rejects
+   * with the error of the function.
+   *
+   * If the leadership is lost, the signal of the function aborts, and its result or error is ignored. After the function has ended, the
+   * client is a candidate again. So the function can be called several times, but never while an earlier call is running.
+   *
+   * Also resolves when `signal` aborts or the client is closed, after the function has ended. A candidate waits as long as the cluster
+   * is unavailable. Rejects like a read if all members refuse the client or none has ever answered, and with `RAFT_STOPPED` if the client is
+   * closed.
+   */
+  async run(call: (leader: Leader) => unknown, options: ElectionCallOptions = {}): Promise<void> {
+    throwIfInvalid(anyFunction("the first argument", call));
+    checkOptions(options, { signal: abortSignal });
+    this.#leases.closing.throwIfAborted();
+    const { clock } = this.#leases.settings;
+    const limit = new CallLimit(clock, options, "");
+    limit.endWith(this.#leases.closing);
+    try {
+      while (!limit.signal.aborted) {
+        const lock = await this.#waitForLock(limit.signal);
+        if (lock !== undefined && (await this.#lead(lock, call, limit.signal))) return;
+        await pause(clock, RETRY_MS, limit.signal);
+      }
+    } finally {
+      limit.dispose();
+    }
+  }
+
+  /**
+   * Delivers the value of the current leader, and then that of each new leader. It is `undefined` while there is no leader. Ends and
+   * fails like `KvClient.watch`.
+   */
+  watch(options: ElectionCallOptions = {}): AsyncIterableIterator<KvValue | undefined> {
+    checkOptions(options, { signal: abortSignal });
+    return new Events(this.#leases.closing, options.signal, (signal) =>
+      valuesIn(this.#client.watch({ key: this.#lock.name, signal })),
+    );
+  }
+
+  /** Returns `undefined` if the client should try again. */
+  async #waitForLock(signal: AbortSignal): Promise<LockHandle | undefined> {
+    try {
+      return await this.#requests.request(this.#lock, true, { signal });
+    } catch (error) {
+      if (signal.aborted || this.#leases.mayRetry(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Calls the function. Returns false if the client no longer led when the function ended. Otherwise rejects with its error. */
+  async #lead(
+    lock: LockHandle,
+    call: (leader: Leader) => unknown,
+    ending: AbortSignal,
+  ): Promise<boolean> {
+    const term = new CallLimit(this.#leases.settings.clock, {}, "");
+    term.endWith(lock.signal);
+    term.endWith(ending);
+    const isOver = (): boolean => lock.lease.isLost() || term.signal.aborted;
+    const leader = {
+      get token(): LogIndex {
+        return lock.token;
+      },
+      signal: term.signal,
+    };
+    const key = new LeasedKey(this.#client, lock.lease, this.#lock.name);
+    try {
+      await key.set(this.#value, term.signal);
+      if (!isOver()) await call(leader);
+      return !isOver();
+    } catch (error) {
+      if (isOver()) return false;
+      throw error;
+    } finally {
+      term.dispose();
+      await Promise.all([key.delete(), lock.release()]);
+    }
+  }
+}
+
+/** Delivers the value of a key whenever it was set or deleted. */
+async function* valuesIn(
+  events: AsyncIterable<KvEvent>,
+): AsyncGenerator<KvValue | undefined, undefined> {
+  /** Log index of the value that was delivered last, or `undefined` if there was no key. */
+  let last: LogIndex | undefined | "none yet" = "none yet";
+  for await (const { type, changes } of events) {
+    const change = changes.at(-1);
+    // Only other keys have changed.
+    if (type === "changes" && change === undefined) continue;
+    const index = change?.type === "put" ? change.index : undefined;
+    if (index !== last) yield change?.value;
+    last = index;
+  }
+}

@@ -1,0 +1,205 @@
+/** One attempt of a job: what the handler sees, and how the attempt ends. */
+
+import { isNativeError } from "node:util/types";
+import { messageOf, RaftError } from "../../../errors.ts";
+import type { Clock, Timer } from "../../../interfaces/clock.ts";
+import { format, isObject } from "../../../util/check-options.ts";
+import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
+import type { EndResult, JobEnd } from "../../protocol/jobs.ts";
+import type { ClaimedJob } from "../../protocol/jobs-queries.ts";
+import type { TransactionOperation } from "../../protocol/transactions.ts";
+import type { TransactionWrites } from "../transactions-collected-writes.ts";
+import type { KvJobEvent } from "./attempt-client-events.ts";
+
+/** A job, as its handler sees it. */
+export interface KvJob<Data = unknown> {
+  /** The id that `enqueue` has set, or a unique one. It is the same in all attempts, so it can serve as an idempotency key. */
+  readonly id: string;
+  readonly data: Data;
+  /** Number of this attempt, starting at 1. */
+  readonly attempt: number;
+  /**
+   * Aborts if the attempt ends before the handler. Then the result of the handler has no effect. The reason is a `RaftError`. Its code is
+   * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `timeoutMs` of the
+   * queue have passed, and `RAFT_STOPPED` if the worker stops.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Makes the job a dead letter when the handler has returned: it does not run again. The writes of the handler have no effect. Reasons are
+   * cut after 1,000 characters.
+   */
+  deadLetter(reason: string): void;
+}
+
+/** Processes a job. The job is done when the function has returned, and runs again if it throws an error. */
+export type JobHandler<Data = unknown> = (job: KvJob<Data>, tx: TransactionWrites) => unknown;
+
+/** The value that a handler has returned, or the error that it has thrown. */
+export type Outcome = { readonly value: unknown } | { readonly error: unknown };
+
+/**
+ * Time in milliseconds for which an aborted attempt waits for its handler. So a handler that reacts to its signal has usually ended before
+ * the job runs elsewhere.
+ */
+export const ABORTED_MS = 1000;
+
+const LOST = "the job was deleted, or runs elsewhere because this process was blocked for too long";
+
+/** Calls a handler. Never rejects. */
+export async function outcomeOf(call: () => unknown): Promise<Outcome> {
+  try {
+    return { value: await call() };
+  } catch (error) {
+    return { error };
+  }
+}
+
+export class JobAttempt implements KvJob {
+  readonly job: ClaimedJob;
+  /** The last progress that the job has recorded. */
+  progress: string | undefined;
+  readonly #clock: Clock;
+  readonly #save: (progress: string) => Promise<boolean>;
+  /** Why the attempt was aborted. */
+  #reason: RaftError | undefined;
+  /** Only created if the handler reads `signal`. */
+  #ending: AbortController | undefined;
+  #data: { readonly parsed: unknown } | undefined;
+  /** The end of the attempt if the handler returns. Default: the job is done. */
+  #end: JobEnd | undefined;
+  #hasHandlerEnded = false;
+  /** Ends the time of the handler. */
+  #timer: Timer | undefined;
+  #stopWaiting: () => void = () => undefined;
+
+  /** `save` records progress. It returns false if the claim is lost. */
+  constructor(job: ClaimedJob, clock: Clock, save: (progress: string) => Promise<boolean>) {
+    this.job = job;
+    this.progress = job.progress;
+    this.#clock = clock;
+    this.#save = save;
+  }
+
+  get id(): string {
+    return this.job.id;
+  }
+
+  /** Parsed when it is first read, so that invalid data counts as an error of the handler. */
+  get data(): unknown {
+    this.#data ??= { parsed: JSON.parse(this.job.data) };
+    return this.#data.parsed;
+  }
+
+  get attempt(): number {
+    return this.job.attempt;
+  }
+
+  get signal(): AbortSignal {
+    if (this.#ending === undefined) {
+      this.#ending = new AbortController();
+      if (this.#reason !== undefined) this.#ending.abort(this.#reason);
+    }
+    return this.#ending.signal;
+  }
+
+  /** If the attempt has recorded progress, this is undone before, unless `isFinal` is set. */
+  deadLetter(reason: string, isFinal: boolean = false): void {
+    this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
+  }
+
+  /** The job ends when the handler has returned, because its progress was undone. */
+  undone(): void {
+    this.#end = { claim: this.job.claim, type: "undone" };
+  }
+
+  /** Saves progress for the next attempts. Rejects if the signal has aborted, but even then tries to save the progress. */
+  async record(progress: string): Promise<void> {
+    const isSaved = await this.#save(progress);
+    if (this.#reason !== undefined) throw this.#reason;
+    if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
+    this.progress = progress;
+  }
+
+  /** Waits for the handler. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
+  async waitFor(handler: Promise<Outcome>): Promise<Outcome | undefined> {
+    const { timeoutMs } = this.job;
+    if (timeoutMs !== undefined && this.#reason === undefined) {
+      const text = `the attempt took longer than ${timeoutMs} ms, the timeoutMs of the queue`;
+      const late = new RaftError("RAFT_TIMEOUT", text);
+      this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late));
+    }
+    const stopped = new Promise<undefined>((resolve) => {
+      this.#stopWaiting = () => resolve(undefined);
+    });
+    const outcome = await Promise.race([handler, stopped]);
+    this.#hasHandlerEnded = true;
+    this.#timer?.cancel();
+    return outcome;
+  }
+
+  /** Aborts the signal of the handler. Has no effect if the handler has ended or was aborted before. */
+  abort(reason: RaftError): void {
+    if (this.#hasHandlerEnded || this.#reason !== undefined) return;
+    this.#timer?.cancel();
+    this.#timer = this.#clock.setTimer(ABORTED_MS, () => this.#stopWaiting());
+    this.#reason = reason;
+    this.#ending?.abort(reason);
+  }
+
+  /** Returns how the attempt ends. `operations` are the writes of the handler. */
+  endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): JobEnd {
+    const { claim } = this.job;
+    const reason = this.#reason;
+    if (reason !== undefined || outcome === undefined) {
+      if (reason?.code !== "RAFT_TIMEOUT") return { claim, type: "returned" };
+      return { claim, type: "failed", reason: reason.message };
+    }
+    if ("error" in outcome) return { claim, type: "failed", reason: reasonFrom(outcome.error) };
+    return this.#end ?? { claim, type: "done", operations };
+  }
+
+  /** Returns what has become of the attempt. `result` is the answer of the members to `end`. */
+  newsAfter(end: JobEnd, result: EndResult): Pick<KvJobEvent, "type" | "reason"> {
+    if (result.status === "lost" || end.type === "returned") {
+      return { type: "lost", reason: this.#reason?.message ?? LOST };
+    }
+    if (result.status === "ok" && !("reason" in end)) return { type: end.type };
+    const reason = "reason" in result ? result.reason : "reason" in end ? end.reason : "";
+    const isFinal = end.type === "dead" && end.isFinal;
+    const isLast = end.type === "dead" || this.attempt >= this.job.maxAttempts;
+    const isUndoneNext = this.progress !== undefined && !this.job.isUndoing && !isFinal;
+    return { type: isLast && !isUndoneNext ? "dead" : "failed", reason };
+  }
+}
+
+/** Returns the text that the members store for an error or another value. */
+export function reasonFrom(value: unknown): string {
+  try {
+    const text = textOf(value) || "an error without a message";
+    return text.slice(0, MAX_REASON_LENGTH).toWellFormed();
+  } catch {
+    return "the error cannot be converted to text";
+  }
+}
+
+/** Maximum number of errors in a reason, because an error can be its own cause. */
+const MAX_CAUSES = 5;
+
+/** Returns the messages of an error and of its causes. For example, `fetch` only says that it has failed, and its cause says why. */
+function textOf(value: unknown): string {
+  if (value === undefined) return "no reason was given";
+  if (isObject(value) && !isError(value)) return format(value);
+  const texts: string[] = [];
+  let error: unknown = value;
+  for (let count = 0; count < MAX_CAUSES && error !== undefined; count += 1) {
+    const text = messageOf(error);
+    if (!texts.some((known) => known.includes(text))) texts.push(text);
+    error = isError(error) ? error.cause : undefined;
+  }
+  return texts.filter((text) => text !== "").join(": ");
+}
+
+/** Also recognizes errors of another realm, such as a `vm` context. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || isNativeError(value);
+}

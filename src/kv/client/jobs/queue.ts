@@ -1,0 +1,336 @@
+/** A queue of a client, with all calls for its jobs. */
+
+import { callRules } from "../../../client/calls.ts";
+import type { Calls } from "../../../client/calls.ts";
+import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
+import type { LogIndex } from "../../../core/types.ts";
+import { isRaftError, rejection } from "../../../errors.ts";
+import {
+  abortSignal,
+  anyFunction,
+  anything,
+  checkOptions,
+  format,
+  group,
+  integer,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../../util/check-options.ts";
+import type { Rules } from "../../../util/check-options.ts";
+import { orReject } from "../../../util/promises.ts";
+import type { KvCommand, KvResult, ResultOf } from "../../protocol/commands.ts";
+import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
+import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
+import type { DeadLetterList } from "../../protocol/jobs-queries.ts";
+import { Events } from "../call-limit-events.ts";
+import { ask, poll, proposeCommand } from "../calls.ts";
+import { isRefusal, refusalError } from "../calls-refusals.ts";
+import type { ClientLeases } from "../leases-client-leases.ts";
+import type { JobHandler } from "./attempt.ts";
+import { deleteDeadLetters } from "./lists.ts";
+import type { KvDeletedDeadLetters } from "./lists.ts";
+import { jobOperation, jobRules } from "./operations.ts";
+import type { JobOptions } from "./operations.ts";
+import type { JobIds } from "./operations-job-ids.ts";
+import { Worker } from "./worker.ts";
+import { WorkerCommands } from "./worker-commands.ts";
+
+/** The settings of a queue. */
+export interface QueueOptions {
+  /** Number of failed attempts after which a job becomes a dead letter, from 1 to 1,000. Default 5. */
+  readonly maxAttempts?: number | undefined;
+  /** The time until a job that has failed runs again. */
+  readonly backoff?:
+    | {
+        /** Time in milliseconds after the first failed attempt. It doubles with each further one. Default 1,000. */
+        readonly baseMs?: number | undefined;
+        /** Maximum time in milliseconds. Default 3,600,000 (an hour). */
+        readonly maxMs?: number | undefined;
+      }
+    | undefined;
+  /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
+  readonly maxRunning?: number | undefined;
+  /** Maximum number of jobs that start within a second. Default: no limit. */
+  readonly maxPerSecond?: number | undefined;
+  /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options for `enqueue`. */
+export interface EnqueueOptions extends JobOptions, CallOptions {}
+
+/** The result of `enqueue`. */
+export interface KvEnqueued {
+  /** Log index at which the queue has accepted the job. */
+  readonly index: LogIndex;
+  /**
+   * `"added"`; `"updated"` if a job with this `id` was waiting, which now has the new data; or `"dead"` if the job with this `id` is a dead
+   * letter. Then nothing has changed.
+   */
+  readonly status: "added" | "updated" | "dead";
+}
+
+/** Options for `work`. */
+export interface WorkOptions {
+  /** Maximum number of jobs that this worker runs at the same time, from 1 to 1,000. Default 10. */
+  readonly concurrency?: number | undefined;
+  /** Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. */
+  readonly graceMs?: number | undefined;
+  /** Stops the worker. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The state of a queue. */
+export interface KvQueueStatus {
+  /** Number of jobs that could run now, or that wait for another job with the same key or id. */
+  readonly waiting: number;
+  /** Number of jobs that are not due yet, or wait for their next attempt. */
+  readonly delayed: number;
+  readonly running: number;
+  /** Number of dead letters. With 1,000 of them, the queue starts no jobs. */
+  readonly dead: number;
+  /** Number of jobs that have finished since the queue was created. */
+  readonly finished: number;
+  /** Number of sagas that were undone since the queue was created. */
+  readonly undone: number;
+  readonly isPaused: boolean;
+}
+
+/** A job that has failed for the last time. */
+export interface KvDeadLetter<Data = unknown> {
+  readonly id: string;
+  readonly data: Data;
+  /** The message of the last error, or the argument of `deadLetter`. */
+  readonly reason: string;
+  /** Number of attempts. */
+  readonly attempts: number;
+  /** When the last attempt failed, by the wall clock of its machine. */
+  readonly diedAt: Date;
+}
+
+/** The status of a queue that does not exist. */
+const NO_JOBS: KvQueueStatus = {
+  waiting: 0,
+  delayed: 0,
+  running: 0,
+  dead: 0,
+  finished: 0,
+  undone: 0,
+  isPaused: false,
+};
+
+const backoffRules = { baseMs: settingsRules.baseMs, maxMs: settingsRules.maxMs };
+const queueRules: Rules<keyof QueueOptions> = {
+  maxAttempts: settingsRules.maxAttempts,
+  backoff: group(backoffRules),
+  maxRunning: settingsRules.maxRunning,
+  maxPerSecond: settingsRules.maxPerSecond,
+  timeoutMs: settingsRules.timeoutMs,
+};
+const enqueueRules = { ...callRules, ...jobRules };
+const workRules: Rules<keyof WorkOptions> = {
+  concurrency: integer(1, MAX_CONCURRENCY),
+  graceMs: integer(0, MAX_DELAY_MS),
+  signal: abortSignal,
+};
+
+/**
+ * A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write.
+ */
+export class KvQueue<Data = unknown> {
+  readonly name: string;
+  readonly #calls: Calls;
+  readonly #leases: ClientLeases;
+  readonly #ids: JobIds;
+
+  /** Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`. */
+  constructor(calls: Calls, leases: ClientLeases, ids: JobIds, name: string) {
+    throwIfInvalid(queueRule("the name of a queue", name));
+    this.name = name;
+    this.#calls = calls;
+    this.#leases = leases;
+    this.#ids = ids;
+  }
+
+  /** Replaces all settings of the queue. Settings that are not given get their defaults. Every process can call this: the last call wins. */
+  async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
+    checkOptions(settings, queueRules);
+    const { maxAttempts, backoff, maxRunning, maxPerSecond, timeoutMs } = settings;
+    const command = {
+      type: "configure-queue",
+      queue: this.name,
+      maxAttempts: maxAttempts ?? DEFAULT_SETTINGS.maxAttempts,
+      baseMs: backoff?.baseMs ?? DEFAULT_SETTINGS.baseMs,
+      maxMs: backoff?.maxMs ?? DEFAULT_SETTINGS.maxMs,
+      maxRunning: maxRunning ?? DEFAULT_SETTINGS.maxRunning,
+      maxPerSecond,
+      timeoutMs,
+    } as const;
+    await this.#propose(command, options);
+  }
+
+  /**
+   * Adds a job. When the call has resolved, the job is replicated, and runs until it is done or a dead letter.
+   *
+   * `data` is plain JSON of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
+   * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if 100,000 jobs of the queue are waiting or delayed.
+   */
+  enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
+    return orReject(() => {
+      checkOptions(options, enqueueRules);
+      const operation = { ...options, type: "enqueue", queue: this.name, data } as const;
+      const { signal, timeoutMs } = options;
+      const command = jobOperation(operation, this.#ids);
+      return proposeCommand(this.#calls, command, { signal, timeoutMs }, enqueuedFrom);
+    });
+  }
+
+  /**
+   * Returns how many jobs the queue has, for example for an autoscaler. If the queue does not exist yet, all numbers are 0. Rejects like a
+   * read.
+   */
+  async status(options?: ReadCallOptions): Promise<KvQueueStatus> {
+    const query = { type: "queues", after: undefined, limit: 1, queue: this.name } as const;
+    const [found = NO_JOBS] = (await ask(this.#calls, query, options)).answer.queues;
+    const { waiting, delayed, running, dead, finished, undone, isPaused } = found;
+    return { waiting, delayed, running, dead, finished, undone, isPaused };
+  }
+
+  /**
+   * Runs the jobs of this queue. A job is done when `handler` has returned, and its writes to `tx` take effect at the same moment. If the
+   * handler throws an error, nothing is written and the job runs again later.
+   *
+   * ```ts
+   * await client.queue("mail").work(async (job, tx) => {
+   *   await send(job.data, { idempotencyKey: job.id, signal: job.signal });
+   *   tx.increment("mails");
+   * }, { signal: shutdown });
+   * ```
+   *
+   * A job can run more than once, for example if its process has died before the end was replicated. So `handler` must be able to repeat it.
+   *
+   * When `signal` aborts, the worker starts no more jobs, and lets handlers run for `graceMs`. Then it aborts their signals and returns their
+   * jobs to the queue. The call resolves when all handlers have ended, but does not wait for those that ignore their signal. It also
+   * resolves when the client is closed. While the cluster is unavailable, it waits. Rejects like a read if all members refuse the client or none
+   * has ever answered, and with `RAFT_STOPPED` if the client is closed already.
+   */
+  async work(handler: JobHandler<Data>, options: WorkOptions = {}): Promise<void> {
+    throwIfInvalid(anyFunction("the first argument", handler));
+    checkOptions(options, workRules);
+    this.#leases.closing.throwIfAborted();
+    const { concurrency = 10, graceMs = 10_000, signal } = options;
+    const settings = { queue: this.name, concurrency, graceMs, ids: this.#ids };
+    const worker = new Worker(new WorkerCommands(this.#calls), this.#leases, {
+      ...settings,
+      handler: handler as JobHandler,
+    });
+    await worker.run(signal);
+  }
+
+  /**
+   * Delivers all dead letters of the queue, and then each new one. Ends without an error when `signal` aborts or the client is closed. Throws
+   * the same errors as `work`.
+   */
+  deadLetters(
+    options: { readonly signal?: AbortSignal | undefined } = {},
+  ): AsyncIterableIterator<KvDeadLetter<Data>> {
+    checkOptions(options, { signal: abortSignal });
+    this.#leases.closing.throwIfAborted();
+    return new Events(this.#calls.closing, options.signal, (ending) => this.#deadLetters(ending));
+  }
+
+  /**
+   * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
+   * there is another job with its id.
+   */
+  redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
+    return orReject(() => {
+      checkOptions(options, { ...callRules, id: anything });
+      const { id, signal, timeoutMs } = options;
+      const command = { type: "redrive", queue: this.name, id } as const;
+      return proposeCommand(this.#calls, command, { signal, timeoutMs }, ({ count }) => count);
+    });
+  }
+
+  /**
+   * Deletes all dead letters that the queue has now. If sagas are among them, steps may have started that were not undone. So they remain,
+   * unless `sagas` is true. Then these steps are never undone. Other jobs with the same ids also remain.
+   *
+   * The time limit is for each 1,000 dead letters. If the call rejects, some may be deleted already.
+   */
+  deleteDeadLetters(
+    options: CallOptions & { readonly sagas?: boolean | undefined } = {},
+  ): Promise<KvDeletedDeadLetters> {
+    return orReject(() => {
+      checkOptions(options, { ...callRules, sagas: trueOrFalse });
+      const { sagas = false, signal, timeoutMs } = options;
+      return deleteDeadLetters(this.#calls, this.name, sagas, { signal, timeoutMs });
+    });
+  }
+
+  /**
+   * Starts no more jobs, on any worker, until `resume` is called. Jobs that are running continue. Rejects with `RAFT_INVALID_COMMAND` if the
+   * queue does not exist, because its name may be misspelled. A queue is created by its first job, worker or call of `configure`.
+   */
+  pause(options?: CallOptions): Promise<void> {
+    return this.#pause(true, options);
+  }
+
+  /** Starts jobs again. Rejects like `pause`. */
+  resume(options?: CallOptions): Promise<void> {
+    return this.#pause(false, options);
+  }
+
+  /**
+   * Deletes the job and the dead letters with this id. If the job is running, its result has no effect. The steps of a saga are not undone.
+   * Returns false if there is none.
+   */
+  async delete(id: string, options?: CallOptions): Promise<boolean> {
+    const { status } = await this.#propose({ type: "delete-job", queue: this.name, id }, options);
+    return status !== "not-found";
+  }
+
+  async #pause(isPaused: boolean, options: CallOptions | undefined): Promise<void> {
+    const command = { type: "pause-queue", queue: this.name, isPaused } as const;
+    const { status } = await this.#propose(command, options);
+    if (status !== "not-found") return;
+    const text = `there is no queue ${format(this.name)}`;
+    const advice = "check the name, or create the queue with `configure`, a worker or a job";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
+  }
+
+  #propose(command: KvCommand, options: CallOptions | undefined): Promise<KvResult> {
+    return proposeCommand(this.#calls, command, options, (result) =>
+      isRefusal(result.status) ? Promise.reject(refusalError(result.status)) : result,
+    );
+  }
+
+  async *#deadLetters(signal: AbortSignal): AsyncGenerator<KvDeadLetter<Data>, undefined> {
+    let timeline: string | undefined;
+    for (let after = 0; ;) {
+      const query = { type: "dead-letters", queue: this.name, after, wait: true } as const;
+      let list: DeadLetterList;
+      try {
+        list = (await poll(this.#calls, query, { signal }, timeline)).answer;
+      } catch (error) {
+        if (!isRaftError(error, "RAFT_LOST")) throw error;
+        // The positions of another timeline are different.
+        [after, timeline] = [0, undefined];
+        continue;
+      }
+      [after, timeline] = [list.position, this.#calls.timeline];
+      for (const { id, data, reason, attempt: attempts, diedAt } of list.letters) {
+        if (signal.aborted) return undefined;
+        const died = new Date(diedAt);
+        yield { id, data: JSON.parse(data) as Data, reason, attempts, diedAt: died };
+      }
+    }
+  }
+}
+
+function enqueuedFrom(
+  { status }: ResultOf<"enqueue">,
+  index: LogIndex,
+): KvEnqueued | Promise<KvEnqueued> {
+  return status === "full" ? Promise.reject(refusalError(status)) : { index, status };
+}

@@ -1,0 +1,140 @@
+/**
+ * Sagas: jobs that consist of steps. Before a step starts, the job records its name and the results of the steps before it. So an attempt
+ * continues after the last recorded step, and a job that fails for good can undo its steps.
+ */
+
+import {
+  anyFunction,
+  duplicatesIn,
+  format,
+  group,
+  identifier,
+  must,
+  throwIfInvalid,
+} from "../../../util/check-options.ts";
+import { JobAttempt } from "./attempt.ts";
+import type { JobHandler } from "./attempt.ts";
+import { jsonFrom } from "./operations.ts";
+
+/** Information for a step, in addition to the data of the job. */
+export interface SagaContext {
+  /** Identifies this step of this job. It is the same in all attempts, and for `undo`, so it can serve as an idempotency key. */
+  readonly id: string;
+  /** Like `KvJob.signal`. */
+  readonly signal: AbortSignal;
+  /** The values that the earlier steps have returned, by name. */
+  readonly results: Readonly<Record<string, unknown>>;
+}
+
+/** A step of a saga. */
+export interface SagaStep<Data = unknown> {
+  /** A text of 1 to 64 characters. Do not rename a step while jobs are running: they become dead letters then. */
+  readonly name: string;
+  /**
+   * Executes the step. It can run more than once, but not after its end was recorded. Returns plain JSON or `undefined`. All results of a
+   * job have at most 16 KiB together.
+   */
+  readonly run: (data: Data, context: SagaContext) => unknown;
+  /**
+   * Undoes the step, even if it was interrupted or has not had any effect yet. It is retried like a job. Default: there is nothing to undo.
+   */
+  readonly undo?: ((data: Data, context: SagaContext) => unknown) | undefined;
+}
+
+/** A step that has started. */
+interface RecordedStep {
+  readonly name: string;
+  readonly hasEnded: boolean;
+  readonly result?: unknown;
+}
+
+const MAX_STEPS = 100;
+
+const stepRule = group({ name: identifier, run: anyFunction, undo: anyFunction }, ["name", "run"]);
+const listRule = must(
+  `a list of 1 to ${MAX_STEPS} steps`,
+  (value) => Array.isArray(value) && value.length > 0 && value.length <= MAX_STEPS,
+);
+
+/**
+ * Returns a handler for `KvQueue.work` that executes steps one after another. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * await client.queue("trips").work(saga([
+ *   { name: "flight", run: (trip, { id }) => bookFlight(trip, id), undo: (trip, { id }) => cancelFlight(id) },
+ *   { name: "hotel", run: (trip, { id }) => bookHotel(trip, id), undo: (trip, { id }) => cancelHotel(id) },
+ * ]), { signal: shutdown });
+ * ```
+ *
+ * If the job fails for the last time, its steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
+ * `redrive` continues with this `undo`.
+ */
+export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandler<Data> {
+  throwIfInvalid(listRule("steps", steps));
+  throwIfInvalid(steps.flatMap((step, at) => stepRule(`steps[${at}]`, step)));
+  throwIfInvalid(
+    duplicatesIn(
+      "the list of names",
+      steps.map(({ name }) => name),
+    ),
+  );
+  return async (job) => {
+    if (!(job instanceof JobAttempt)) throw new TypeError("a saga needs the job of KvQueue.work");
+    const recorded = JSON.parse(job.progress ?? "[]") as RecordedStep[];
+    const unknown = recorded.find(({ name }) => steps.every((step) => step.name !== name));
+    if (unknown !== undefined) {
+      const problem = `the job has started the step ${format(unknown.name)}, which the saga does not have`;
+      return job.deadLetter(`${problem}: add the step again, then redrive the job`, true);
+    }
+    if (job.job.isUndoing) await undo(steps, job, recorded);
+    else await run(steps, job, recorded);
+  };
+}
+
+/** Executes all steps whose end is not recorded. */
+async function run<Data>(
+  steps: readonly SagaStep<Data>[],
+  job: JobAttempt & { readonly data: Data },
+  recorded: RecordedStep[],
+): Promise<void> {
+  for (const step of steps) {
+    const { name } = step;
+    const startedAt = recorded.findIndex((each) => each.name === name);
+    const at = startedAt === -1 ? recorded.length : startedAt;
+    if (recorded[at]?.hasEnded === true) continue;
+    recorded[at] = { name, hasEnded: false };
+    // This also records the end of the previous step.
+    await record(job, recorded);
+    const result = await step.run(job.data, contextOf(job, name, recorded));
+    if (result !== undefined) jsonFrom(`the result of the step ${format(name)}`, result);
+    recorded[at] = { name, hasEnded: true, ...(result !== undefined && { result }) };
+  }
+  // Otherwise, the end of the job also ends the last step.
+  if (job.signal.aborted) await record(job, recorded);
+}
+
+/** Undoes all recorded steps, the last one first. */
+async function undo<Data>(
+  steps: readonly SagaStep<Data>[],
+  job: JobAttempt & { readonly data: Data },
+  recorded: RecordedStep[],
+): Promise<void> {
+  for (let last = recorded.pop(); last !== undefined; last = recorded.pop()) {
+    const { name } = last;
+    const step = steps.find((each) => each.name === name);
+    await step?.undo?.(job.data, contextOf(job, name, recorded));
+    if (recorded.length > 0) await record(job, recorded);
+  }
+  job.undone();
+}
+
+async function record(job: JobAttempt, recorded: readonly RecordedStep[]): Promise<void> {
+  const progress = jsonFrom("the list of recorded steps", recorded);
+  if (progress !== job.progress) await job.record(progress);
+}
+
+function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {
+  const ended = recorded.filter(({ hasEnded }) => hasEnded);
+  const results = Object.fromEntries(ended.map((step) => [step.name, step.result]));
+  return { id: `${job.id}/${name}`, signal: job.signal, results };
+}

@@ -1,0 +1,346 @@
+/**
+ * Runs the jobs of a queue. A worker registers with the lease of its client, and the members assign jobs to it. If the lease is lost, the
+ * worker aborts its handlers and registers again.
+ *
+ * A handler can still run although its attempt has ended, because it does not react to its signal. Until it has ended, the worker asks for
+ * fewer jobs. So the number of running handlers does not exceed the concurrency, unless a running job is deleted.
+ */
+
+import { isRaftError, RaftError, rejection } from "../../../errors.ts";
+import type { RaftErrorCode } from "../../../errors.ts";
+import type { Clock } from "../../../interfaces/clock.ts";
+import { onAbort } from "../../../util/abort.ts";
+import type { EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
+import type { ClaimedJob } from "../../protocol/jobs-queries.ts";
+import { CallLimit, pause, untilAborted } from "../call-limit.ts";
+import type { ClientLease, LeaseUse } from "../leases.ts";
+import type { ClientLeases } from "../leases-client-leases.ts";
+import { CollectedWrites } from "../transactions-collected-writes.ts";
+import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom } from "./attempt.ts";
+import type { JobHandler } from "./attempt.ts";
+import { reportJob } from "./attempt-client-events.ts";
+import type { JobIds } from "./operations-job-ids.ts";
+
+/** The calls of a worker. They have no time limit, but settle soon after their signal has aborted. */
+export interface WorkerCalls {
+  /** Registers the worker, or changes its concurrency. */
+  work(
+    worker: WorkerId,
+    queue: string,
+    concurrency: number,
+    signal: AbortSignal,
+  ): Promise<"ok" | "lost" | "refused" | "overloaded">;
+  /** Returns jobs with a higher claim than `after` as soon as there are any, or `undefined` if the worker does not exist. */
+  claimed(
+    worker: WorkerId,
+    after: number,
+    signal: AbortSignal,
+  ): Promise<readonly ClaimedJob[] | undefined>;
+  /** Ends jobs. Returns a result for each. */
+  finish(
+    worker: WorkerId,
+    ends: readonly JobEnd[],
+    signal: AbortSignal,
+  ): Promise<readonly EndResult[]>;
+  /** Saves the progress of a job. Returns false if the worker does not have this claim any more. */
+  record(worker: WorkerId, claim: number, progress: string, signal: AbortSignal): Promise<boolean>;
+  /** Removes the worker, and makes sure that a `work` which arrives later has no effect. Has the usual time limit. */
+  leave(worker: WorkerId): Promise<void>;
+}
+
+export interface WorkerSettings {
+  readonly queue: string;
+  readonly handler: JobHandler;
+  /** Maximum number of handlers that run at the same time. */
+  readonly concurrency: number;
+  /** Time in milliseconds for which handlers can continue when the worker stops. */
+  readonly graceMs: number;
+  /** Chooses the ids of new jobs. */
+  readonly ids: JobIds;
+}
+
+/** Time in milliseconds until a worker that was lost, or could not be registered, tries again. */
+const RETRY_MS = 1000;
+
+/** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
+const ANSWER_MS = 2000;
+
+const LOST = { status: "lost" } as const;
+
+/** Errors that say that the content of a command is the problem. */
+const UNACCEPTABLE: ReadonlySet<RaftErrorCode> = new Set([
+  "RAFT_INVALID_COMMAND",
+  "RAFT_TOO_LARGE",
+]);
+
+/** The end of an attempt that waits for its result. */
+interface PendingEnd {
+  readonly end: JobEnd;
+  readonly resolve: (result: EndResult) => void;
+}
+
+export class Worker {
+  readonly calls: WorkerCalls;
+  readonly leases: ClientLeases;
+  readonly settings: WorkerSettings;
+  /** Number of handlers that are still running although their attempts have ended. */
+  #abandoned = 0;
+  #registration: Registration | undefined;
+
+  constructor(calls: WorkerCalls, leases: ClientLeases, settings: WorkerSettings) {
+    this.calls = calls;
+    this.leases = leases;
+    this.settings = settings;
+  }
+
+  /** Number of jobs that the worker can have. */
+  get places(): number {
+    return this.settings.concurrency - this.#abandoned;
+  }
+
+  /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client, or none has ever answered. */
+  async run(signal: AbortSignal | undefined): Promise<void> {
+    const { clock } = this.leases.settings;
+    const limit = new CallLimit(clock, { signal }, "");
+    limit.endWith(this.leases.closing);
+    try {
+      while (!limit.signal.aborted) {
+        try {
+          this.#registration = new Registration(this, await this.leases.own(limit));
+          await this.#registration.run(limit.signal);
+        } catch (error) {
+          if (limit.signal.aborted) return;
+          if (!this.leases.mayRetry(error)) throw error;
+        }
+        await pause(clock, RETRY_MS, limit.signal);
+      }
+    } finally {
+      limit.dispose();
+    }
+  }
+
+  /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
+  async abandon(handler: Promise<unknown>): Promise<void> {
+    this.#abandoned += 1;
+    void handler.then(() => {
+      this.#abandoned -= 1;
+      void this.#registration?.announce();
+    });
+    await this.#registration?.announce();
+  }
+}
+
+/** A worker with one lease, from its registration until it stops or is lost. */
+class Registration {
+  readonly #worker: Worker;
+  readonly #clock: Clock;
+  readonly #lease: ClientLease;
+  readonly #use: LeaseUse;
+  readonly #id: WorkerId;
+  /** Ends when the client has lost the jobs of this worker. */
+  readonly #over: CallLimit;
+  readonly #ending = new AbortController();
+  readonly #attempts = new Set<JobAttempt>();
+  /** Whether no further attempts start. */
+  #isStopping = false;
+  /** Aborts when no further attempts start and all have ended. */
+  readonly #idle = new AbortController();
+  /** The concurrency that the members know. */
+  #known = 0;
+  #announced: Promise<void> = Promise.resolve();
+  /** These are sent at the end of the turn. */
+  readonly #ends: PendingEnd[] = [];
+
+  constructor(worker: Worker, lease: ClientLease) {
+    this.#worker = worker;
+    this.#clock = worker.leases.settings.clock;
+    this.#lease = lease;
+    this.#use = lease.use();
+    this.#id = { lease: lease.id, request: lease.requests.open() };
+    this.#over = new CallLimit(this.#clock, {}, "");
+    onAbort(this.#over.signal, () => this.#onOver());
+    this.#over.endWith(this.#use.signal);
+    this.#over.endWith(worker.leases.closing);
+    this.#over.endWith(this.#ending.signal);
+  }
+
+  /** Resolves when the worker has stopped or is lost. Rejects if it cannot be registered. */
+  async run(stopping: AbortSignal): Promise<void> {
+    const limit = new CallLimit(this.#clock, {}, "");
+    limit.endWith(stopping);
+    limit.endWith(this.#over.signal);
+    /** Whether the members may have the worker, now or later. */
+    let mayExist = true;
+    try {
+      const registered = this.#register(limit.signal);
+      this.#announced = registered.catch((error: unknown) => {
+        mayExist = !isRaftError(error) || error.outcome !== "rejected";
+      });
+      await registered;
+      void this.#receive();
+      await untilAborted(limit.signal);
+      await this.#stop();
+    } catch (error) {
+      // The registration was aborted, but the reason is that the worker was lost.
+      throw this.#over.signal.aborted ? this.#over.signal.reason : error;
+    } finally {
+      if (mayExist && !this.#over.signal.aborted) await this.#leave();
+      else this.#lease.requests.close(this.#id.request);
+      this.#ending.abort(rejection("RAFT_STOPPED", "the worker has stopped"));
+      this.#over.dispose();
+      limit.dispose();
+      this.#use.end();
+    }
+  }
+
+  /** Tells the members how many jobs the worker can have. Resolves when they know it or the worker is lost. */
+  announce(): Promise<void> {
+    this.#announced = this.#announced.then(async () => {
+      const places = this.#isStopping ? 0 : this.#worker.places;
+      if (places === this.#known || this.#over.signal.aborted) return;
+      await this.#lease.insist((signal) => this.#work(places, signal));
+      this.#known = places;
+    });
+    return this.#announced;
+  }
+
+  #work(places: number, signal: AbortSignal): ReturnType<WorkerCalls["work"]> {
+    return this.#worker.calls.work(this.#id, this.#worker.settings.queue, places, signal);
+  }
+
+  async #register(signal: AbortSignal): Promise<void> {
+    const { places } = this.#worker;
+    const status = await this.#work(places, signal);
+    this.#known = places;
+    if (status === "lost") this.#lease.lose();
+    if (status === "ok") return;
+    const code = status === "overloaded" ? "RAFT_OVERLOADED" : "RAFT_LOST";
+    throw rejection(code, `the members have refused the worker: ${status}`);
+  }
+
+  /** Starts the jobs that the members assign. */
+  async #receive(): Promise<void> {
+    const { signal } = this.#over;
+    let last = 0;
+    while (!signal.aborted) {
+      try {
+        const jobs = await this.#worker.calls.claimed(this.#id, last, signal);
+        if (jobs === undefined)
+          return this.#ending.abort(
+            new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
+          );
+        for (const job of jobs) {
+          // If the event loop was blocked, the lease can be lost although no signal has aborted yet.
+          if (job.claim <= last || this.#lease.isLost()) continue;
+          last = job.claim;
+          if (this.#isStopping) void this.#giveBack(job);
+          else void this.#run(job);
+        }
+      } catch {
+        await pause(this.#clock, RETRY_MS, signal);
+      }
+    }
+  }
+
+  /** Returns a job that was assigned before the members knew that the worker stops. */
+  async #giveBack({ claim }: ClaimedJob): Promise<void> {
+    await this.announce();
+    await this.#finish({ claim, type: "returned" });
+  }
+
+  /** Runs a job once. */
+  async #run(job: ClaimedJob): Promise<void> {
+    const { queue, handler, ids } = this.#worker.settings;
+    const attempt = new JobAttempt(job, this.#clock, (progress) => this.#record(job, progress));
+    this.#attempts.add(attempt);
+    const about = { queue, id: job.id, attempt: job.attempt };
+    reportJob({ ...about, type: "started" });
+    const tx = new CollectedWrites(ids);
+    const handling = outcomeOf(() => handler(attempt, tx));
+    const outcome = await attempt.waitFor(handling);
+    tx.end();
+    if (outcome === undefined) await this.#worker.abandon(handling);
+    const end = attempt.endAfter(outcome, tx.operations);
+    const news = attempt.newsAfter(end, await this.#finish(end));
+    reportJob({ ...about, ...news, ...outcome });
+    this.#attempts.delete(attempt);
+    this.#noteIdle();
+  }
+
+  async #record({ claim }: ClaimedJob, progress: string): Promise<boolean> {
+    const isSaved = await this.#lease.insist((signal) =>
+      this.#worker.calls.record(this.#id, claim, progress, signal),
+    );
+    return isSaved === true;
+  }
+
+  /** Ends a job. Resolves with "lost" if that has no effect or the worker is lost. */
+  #finish(end: JobEnd): Promise<EndResult> {
+    return new Promise((resolve) => {
+      if (this.#ends.length === 0) this.#clock.defer(() => void this.#send(this.#ends.splice(0)));
+      this.#ends.push({ end, resolve });
+    });
+  }
+
+  async #send(ends: readonly PendingEnd[]): Promise<void> {
+    const answer = await this.#lease.insist(async (signal) => {
+      try {
+        const all = ends.map(({ end }) => end);
+        return await this.#worker.calls.finish(this.#id, all, signal);
+      } catch (error) {
+        // It would be refused again and again.
+        if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
+        throw error;
+      }
+    });
+    if (answer instanceof Error) return this.#sendApart(ends, answer);
+    for (const [at, { resolve }] of ends.entries()) resolve(answer?.[at] ?? LOST);
+  }
+
+  /** Sends ends that were too many or too large for one command. */
+  async #sendApart(ends: readonly PendingEnd[], problem: RaftError): Promise<void> {
+    const half = Math.floor(ends.length / 2);
+    if (half > 0) {
+      await Promise.all([this.#send(ends.slice(0, half)), this.#send(ends.slice(half))]);
+      return;
+    }
+    for (const { end, resolve } of ends) {
+      const reason = reasonFrom(problem);
+      const { status } = await this.#finish({ claim: end.claim, type: "failed", reason });
+      resolve(status === "ok" ? { status: "refused", reason } : LOST);
+    }
+  }
+
+  /** Lets the handlers continue for a while, then aborts them. Resolves when all attempts have ended, or after a while. */
+  async #stop(): Promise<void> {
+    this.#isStopping = true;
+    this.#noteIdle();
+    if (!this.#idle.signal.aborted) void this.announce();
+    await pause(this.#clock, this.#worker.settings.graceMs, this.#idle.signal);
+    const reason = new RaftError("RAFT_STOPPED", "the worker has stopped");
+    for (const attempt of this.#attempts) attempt.abort(reason);
+    await pause(this.#clock, ABORTED_MS + ANSWER_MS, this.#idle.signal);
+  }
+
+  #noteIdle(): void {
+    if (this.#isStopping && this.#attempts.size === 0) this.#idle.abort();
+  }
+
+  /** Resolves when the members have returned the jobs of this worker to the queue, or after a while. */
+  async #leave(): Promise<void> {
+    const left = new AbortController();
+    void this.#lease
+      .insist(() => this.#worker.calls.leave(this.#id))
+      .then(() => {
+        this.#lease.requests.close(this.#id.request);
+        left.abort();
+      });
+    await pause(this.#clock, ANSWER_MS, left.signal);
+  }
+
+  #onOver(): void {
+    // The client ends its lease next. Without this call, the attempts would then count as failed.
+    if (this.#worker.leases.closing.aborted) void this.#leave();
+    for (const attempt of this.#attempts) attempt.abort(this.#over.signal.reason as RaftError);
+  }
+}

@@ -1,0 +1,139 @@
+/** The options and results of a client's calls for keys, and how the results are read from the answers of the members. */
+
+import { callRules } from "../../client/calls.ts";
+import type { CallOptions } from "../../client/options.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import {
+  anything,
+  isObject,
+  must,
+  trueOrFalse,
+  validateOptions,
+} from "../../util/check-options.ts";
+import type { Rules } from "../../util/check-options.ts";
+import { isJobOperation } from "../protocol/job-operations.ts";
+import type { Change, Condition, Expiry, KvOperation } from "../protocol/keys.ts";
+import type {
+  KvEntry,
+  KvOperationResult,
+  KvTransactionResult,
+  VersionedValue,
+} from "../protocol/results.ts";
+import type { TransactionCommand } from "../protocol/transactions.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { isRefusal, refusalError } from "./calls-refusals.ts";
+import type { Refusal } from "./calls-refusals.ts";
+import { jobOperation } from "./jobs/operations.ts";
+import type { KvJobOperation } from "./jobs/operations.ts";
+import type { JobIds } from "./jobs/operations-job-ids.ts";
+
+/** Options for a single write. */
+export interface WriteOptions extends CallOptions {
+  /**
+   * Whether the result contains the value that the key had before, as `previous`. Default false, because values can be
+   * large. A write that changes nothing always returns the current value.
+   */
+  readonly previous?: boolean | undefined;
+}
+
+/** Options for `put` and `compareAndSet`. Without `ttlMs` and `lease`, the write makes the key permanent. */
+export interface PutOptions extends WriteOptions, Expiry {}
+
+/** The result of `get`. */
+export interface KvRead {
+  /** The result reflects all writes up to this log index. */
+  readonly index: LogIndex;
+  /** `undefined` if the key does not exist. */
+  readonly value: KvValue | undefined;
+  /** Log index of the key's last write, or `undefined` if the key does not exist. */
+  readonly modifiedIndex: LogIndex | undefined;
+}
+
+/** The result of a write. */
+export interface KvWrite extends Pick<KvOperationResult, "previous"> {
+  /** Log index of the write. */
+  readonly index: LogIndex;
+  /** `"ok"`, or the reason why the write has changed nothing. */
+  readonly status: Exclude<KvOperationResult["status"], Refusal>;
+}
+
+/** The result of `increment`. */
+export interface KvIncrement extends KvWrite {
+  /** The new number, or `undefined` if `status` is not `"ok"`. */
+  readonly value: number | undefined;
+}
+
+/** Several operations that take effect together or not at all. */
+export interface Transaction {
+  /** Conditions for `then`. All of them see the state before the transaction. Default: none. */
+  readonly when?: readonly Condition[] | undefined;
+  /** Executed in order if all conditions hold. Each operation sees the effects of those before it. */
+  readonly then: readonly (KvOperation | KvJobOperation)[];
+  /** Executed in the same way if a condition does not hold. Default: none. */
+  readonly else?: readonly (KvOperation | KvJobOperation)[] | undefined;
+}
+
+/** The result of `transaction`, if it was called with lists of operations. */
+export type KvTransaction = KvTransactionResult & {
+  /** Log index of the transaction. */
+  readonly index: LogIndex;
+};
+
+/** The result of `range`. */
+export interface KvRange {
+  /** The result reflects all writes up to this log index. */
+  readonly index: LogIndex;
+  /** The keys and their values, in the requested order. */
+  readonly entries: readonly KvEntry[];
+  /**
+   * Whether the range contains more keys than the result: because of `limit`, or because the result would exceed about
+   * 256 KiB. To continue, call `range` again with the last key followed by `"\0"` as `start`, or in reverse order with
+   * the last key as `end`.
+   */
+  readonly more: boolean;
+}
+
+export const writeRules: Rules<keyof WriteOptions> = { ...callRules, previous: trueOrFalse };
+/** `encodeCommand` has checked the expiry. */
+export const putRules: Rules<keyof PutOptions> = {
+  ...writeRules,
+  ttlMs: anything,
+  lease: anything,
+};
+
+export function changeFrom(options: PutOptions | undefined): Change & Expiry {
+  return { previous: options?.previous, ttlMs: options?.ttlMs, lease: options?.lease };
+}
+
+export function writeFrom(
+  { status, previous }: KvOperationResult,
+  index: LogIndex,
+): KvWrite | Promise<KvWrite> {
+  return isRefusal(status) ? Promise.reject(refusalError(status)) : { index, status, previous };
+}
+
+export function numberIn(previous: VersionedValue | undefined): number {
+  return typeof previous?.value === "number" ? previous.value : 0;
+}
+
+const list = must("an array", Array.isArray);
+const transactionRules: Rules<keyof Transaction> = { when: list, then: list, else: list };
+
+/**
+ * Adds the defaults to a transaction, and converts its operations. `ids` has the ids of new jobs. Throws `RAFT_INVALID_COMMAND`
+ * or `RAFT_TOO_LARGE`.
+ */
+export function transactionCommand(transaction: Transaction, ids: JobIds): TransactionCommand {
+  const problems = validateOptions("transaction", transaction, transactionRules, ["then"]);
+  if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
+  const { when = [], then, else: otherwise = [] } = transaction;
+  const converted = (operations: Transaction["then"]): TransactionCommand["then"] =>
+    operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : each));
+  return { type: "transaction", when, then: converted(then), else: converted(otherwise) };
+}
+
+function isForJobs(operation: KvOperation | KvJobOperation): operation is KvJobOperation {
+  // `encodeCommand` refuses items that are not objects.
+  return isObject(operation) && isJobOperation(operation);
+}

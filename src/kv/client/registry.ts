@@ -1,0 +1,151 @@
+/** Registers an instance of a service. The instance has a key, whose value is its load. */
+
+import { rejection } from "../../errors.ts";
+import { anyFunction, checkOptions, format } from "../../util/check-options.ts";
+import type { Rules } from "../../util/check-options.ts";
+import { CallLimit, pause, unlessAborted } from "./call-limit.ts";
+import type { ClientLease } from "./leases.ts";
+import type { ClientLeases } from "./leases-client-leases.ts";
+import { LeasedKey } from "./leases-leased-key.ts";
+import type { KeyCalls } from "./leases-leased-key.ts";
+import { addressRule, prefixOf } from "./registry-service.ts";
+
+/** Options for `register`. */
+export interface RegisterOptions {
+  /** The address of this instance as `host:port`. */
+  readonly address: string;
+  /**
+   * Returns the current load, for example the number of running requests. It must be a number of at least 0. The client calls this
+   * function every 5 seconds. If a later call throws an error or returns an invalid number, the last valid load remains.
+   * Default: the load is always 0.
+   */
+  readonly load?: (() => number) | undefined;
+}
+
+/** The registration of an instance. It lasts until it is released or the client is closed. */
+export interface KvRegistration extends AsyncDisposable {
+  /** Removes the instance from the registry. Can be called more than once, and never rejects. */
+  release(): Promise<void>;
+}
+
+/** Time in milliseconds between two reports of the load. */
+const REPORT_MS = 5000;
+
+/** Time in milliseconds until a registration that has failed is repeated. */
+const RETRY_MS = 1000;
+
+const rules: Rules<keyof RegisterOptions> = { address: addressRule, load: anyFunction };
+
+/** Resolves when the instance is registered. Rejects like a write, and with the error of `load`. */
+export async function register(
+  leases: ClientLeases,
+  keys: KeyCalls,
+  service: string,
+  options: RegisterOptions,
+): Promise<KvRegistration> {
+  checkOptions(options, rules, ["address"]);
+  const { address, load = () => 0 } = options;
+  const key = `${prefixOf(service, address)}${address}`;
+  const { clock, timeoutMs } = leases.settings;
+  const registration = new Registration(leases, keys, key, load);
+  const limit = new CallLimit(clock, { timeoutMs }, `did not register ${address}`);
+  limit.endWith(leases.closing);
+  try {
+    // The registration ignores errors and tries again. This call reports them to the caller.
+    await leases.own(limit);
+    await unlessAborted(registration.registered, limit.signal);
+    return registration;
+  } catch (error) {
+    void registration.release();
+    throw error;
+  } finally {
+    limit.dispose();
+  }
+}
+
+class Registration implements KvRegistration {
+  /** Resolves when the instance has been registered once. */
+  readonly registered: Promise<void>;
+  readonly #leases: ClientLeases;
+  readonly #keys: KeyCalls;
+  readonly #key: string;
+  readonly #load: () => number;
+  /** The last valid load. */
+  #lastLoad: number;
+  readonly #ending = new AbortController();
+  readonly #limit: CallLimit;
+  readonly #ended: Promise<void>;
+  #onRegistered: () => void = () => undefined;
+
+  /** Throws if the load is invalid. */
+  constructor(leases: ClientLeases, keys: KeyCalls, key: string, load: () => number) {
+    this.#leases = leases;
+    this.#keys = keys;
+    this.#key = key;
+    this.#load = load;
+    this.#lastLoad = checkedLoad(load);
+    this.#limit = new CallLimit(leases.settings.clock, { signal: this.#ending.signal }, "");
+    this.#limit.endWith(leases.closing);
+    this.registered = new Promise((resolve) => (this.#onRegistered = resolve));
+    this.#ended = this.#run();
+  }
+
+  release(): Promise<void> {
+    this.#ending.abort();
+    return this.#ended;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+
+  /** Registers the instance again whenever the lease is lost. */
+  async #run(): Promise<void> {
+    while (!this.#limit.signal.aborted) {
+      try {
+        await this.#keep(await this.#leases.own(this.#limit));
+      } catch {
+        await pause(this.#leases.settings.clock, RETRY_MS, this.#limit.signal);
+      }
+    }
+    this.#limit.dispose();
+  }
+
+  /** Keeps the instance registered until the lease is lost or the registration ends. */
+  async #keep(lease: ClientLease): Promise<void> {
+    const { clock } = this.#leases.settings;
+    const key = new LeasedKey(this.#keys, lease, this.#key);
+    const use = lease.use();
+    const term = new CallLimit(clock, {}, "");
+    term.endWith(use.signal);
+    term.endWith(this.#limit.signal);
+    let reported: number | undefined;
+    while (!term.signal.aborted) {
+      // Another process with the same address may have replaced the key, and deleted it when it stopped.
+      const isDue = this.#lastLoad !== reported || (await key.isMissing(term.signal));
+      if (isDue) await key.set(this.#lastLoad, term.signal);
+      reported = this.#lastLoad;
+      if (!lease.isLost()) this.#onRegistered();
+      await pause(clock, REPORT_MS, term.signal);
+      this.#measure();
+    }
+    await key.delete();
+    term.dispose();
+    use.end();
+  }
+
+  #measure(): void {
+    try {
+      this.#lastLoad = checkedLoad(this.#load);
+    } catch {
+      // The instance can still work, so it stays registered.
+    }
+  }
+}
+
+function checkedLoad(load: () => number): number {
+  const value = load();
+  if (Number.isFinite(value) && value >= 0) return value;
+  const text = `load must return a number of at least 0, not ${format(value)}`;
+  throw rejection("RAFT_INVALID_OPTION", text);
+}

@@ -1,0 +1,145 @@
+/**
+ * Reads keys and their changes from the cluster, for watches and caches.
+ *
+ * A large state is read in pages, each at a log index of its own. After each page, all changes since the last one are applied to what
+ * was read so far. So the result is the state at one log index, and the member never forgets the changes in the meantime, however long
+ * the reading takes.
+ */
+
+import type { Calls } from "../../client/calls.ts";
+import type { CallOptions } from "../../client/options.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { isRaftError } from "../../errors.ts";
+import { compareText } from "../../util/text.ts";
+import { changesFrom } from "../protocol/changes.ts";
+import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes-changes.ts";
+import { detached } from "../protocol/plain.ts";
+import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
+import { MAX_KEY_LENGTH } from "../protocol/values.ts";
+
+/** Keys per page. A page with large values has fewer. */
+const PAGE_KEYS = 1000;
+
+/** The state of some keys, or their changes since the last event. */
+export interface KvEvent {
+  readonly type: "state" | "changes";
+  /** The event covers everything up to this log index. To continue from here, pass it to `watch` as `after`. */
+  readonly index: LogIndex;
+  /**
+   * If this is the `state`, a `put` for each existing key, in the order of the keys. Otherwise the changes in log order; there are none
+   * if only other keys have changed.
+   */
+  readonly changes: readonly KvChange[];
+}
+
+/** A log index. It has no meaning in another timeline. */
+export interface Position {
+  readonly index: LogIndex;
+  /** `Calls.timeline`, if known. */
+  readonly timeline: string | undefined;
+}
+
+/** An event, and the position after it. */
+export interface Step {
+  readonly event: KvEvent;
+  readonly position: Position;
+}
+
+interface Page {
+  readonly entries: readonly KvEntry[];
+  /** First key of the next page, or `undefined` after the last page. */
+  readonly next: string | undefined;
+  readonly position: Position;
+}
+
+export class ChangeReader {
+  readonly #calls: Calls;
+  readonly #selection: Selection;
+
+  constructor(calls: Calls, selection: Selection) {
+    this.#calls = calls;
+    this.#selection = selection;
+  }
+
+  /** Returns the state. `options` apply to each request. */
+  async state(options: CallOptions): Promise<Step> {
+    for (;;) {
+      const step = await this.#tryState(options);
+      if (step !== undefined) return step;
+    }
+  }
+
+  /**
+   * Returns the changes after `position`, or the state if the member no longer has them. With `wait`, the answer can take
+   * ten seconds if nothing changes. `options` apply to each request.
+   */
+  async next(position: Position, wait: boolean, options: CallOptions): Promise<Step> {
+    const found = await this.#changes(position, wait, options);
+    if (found === undefined) return this.state(options);
+    return found;
+  }
+
+  /** Returns `undefined` if changes were lost in the meantime. */
+  async #tryState(options: CallOptions): Promise<Step | undefined> {
+    const found = new Map<string, KvChange>();
+    let page = await this.#page(this.#selection.text, options);
+    let { position } = page;
+    for (;;) {
+      for (const entry of page.entries) found.set(entry.key, { type: "put", ...entry });
+      while (position.index < page.position.index) {
+        const since: Step | undefined = await this.#changes(position, false, options);
+        if (since === undefined) return undefined;
+        for (const change of since.event.changes) {
+          if (change.type === "put") found.set(change.key, change);
+          else found.delete(change.key);
+        }
+        position = since.position;
+      }
+      if (page.next === undefined) break;
+      page = await this.#page(page.next, options);
+      if (page.position.timeline !== position.timeline) return undefined;
+    }
+    const changes = [...found.values()].toSorted((left, right) => compareText(left.key, right.key));
+    return { event: { type: "state", index: position.index, changes }, position };
+  }
+
+  /** Reads the first keys from `start` on. */
+  async #page(start: string, options: CallOptions): Promise<Page> {
+    const { isPrefix, text } = this.#selection;
+    // The end of a prefix is greater than any key that begins with it.
+    const end = isPrefix ? text.padEnd(MAX_KEY_LENGTH + 1, "\uffff") : `${text}\0`;
+    const query = { type: "range", start, end, limit: PAGE_KEYS, reverse: false } as const;
+    const accept = (index: LogIndex, value: unknown): Page => {
+      const { entries, more } = detached(value as KvRangeAnswer);
+      const last = more ? entries.at(-1) : undefined;
+      return { entries, next: last && `${last.key}\0`, position: this.#at(index) };
+    };
+    return this.#calls.poll(query, accept, options);
+  }
+
+  /** Returns `undefined` if the member does not have all changes after `position`. */
+  async #changes(
+    { index, timeline }: Position,
+    wait: boolean,
+    options: CallOptions,
+  ): Promise<Step | undefined> {
+    const query = { type: "changes", ...this.#selection, after: index, wait };
+    // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.
+    const consistency = wait ? "lease" : "linearizable";
+    const accept = (_: LogIndex, value: unknown): Step | undefined => {
+      const found = changesFrom((value as ChangesAnswer).encoded);
+      return found && { event: { type: "changes", ...found }, position: this.#at(found.index) };
+    };
+    try {
+      return await this.#calls.poll(query, accept, { ...options, consistency }, timeline);
+    } catch (error) {
+      if (isRaftError(error, "RAFT_LOST")) return undefined;
+      throw error;
+    }
+  }
+
+  /** Returns the position of an answer that has just arrived. */
+  #at(index: LogIndex): Position {
+    return { index, timeline: this.#calls.timeline };
+  }
+}

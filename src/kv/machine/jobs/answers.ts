@@ -1,0 +1,147 @@
+/** Answers the queries for jobs. */
+
+import type { Topics, Wait } from "../../../interfaces/waiting.ts";
+import type {
+  AnswerOfJobs,
+  ClaimedJob,
+  JobStatus,
+  QueryForJobs,
+  QueueStatus,
+} from "../../protocol/jobs-queries.ts";
+import type { Leases } from "../leases.ts";
+import { lengthOfJob, MAX_ANSWER_LENGTH } from "./dead-letters.ts";
+import type { DeadLetters } from "./dead-letters.ts";
+import { keyOfJob, keyOfWorker } from "./records.ts";
+import type { Job, JobRecords, Queue } from "./records.ts";
+
+/** The state that the answers show. */
+interface State {
+  readonly records: JobRecords;
+  readonly deadLetters: DeadLetters;
+}
+
+export class JobAnswers {
+  readonly #records: JobRecords;
+  readonly #deadLetters: DeadLetters;
+  readonly #leases: Leases;
+  readonly #topics: Topics;
+
+  /** `topics` must learn of each worker that gets a job or is removed, and of each queue with a new dead letter. */
+  constructor({ records, deadLetters }: State, leases: Leases, topics: Topics) {
+    this.#records = records;
+    this.#deadLetters = deadLetters;
+    this.#leases = leases;
+    this.#topics = topics;
+  }
+
+  /** `timeOf` returns the cluster time of the last command in milliseconds. */
+  answer(
+    query: Exclude<QueryForJobs, QueryForJobs<"schedules">>,
+    timeOf: () => number,
+  ): AnswerOfJobs | Wait | Promise<AnswerOfJobs> {
+    switch (query.type) {
+      case "worker": {
+        const jobs = this.#claimedNow(query);
+        return jobs?.length === 0
+          ? this.#topics.wait(keyOfWorker(query))
+          : { type: "worker", jobs };
+      }
+      case "dead-letters": {
+        const deaths = this.#records.queues.get(query.queue)?.deaths ?? 0;
+        if (query.wait && deaths <= query.after)
+          return this.#topics.wait(topicOfDeadLetters(query.queue));
+        return this.#deadLetters
+          .list(query, deaths)
+          .then((list) => ({ type: "dead-letters", ...list }));
+      }
+      case "queues":
+        return this.#listQueues(query).then((queues) => ({ type: "queues", queues }));
+      case "jobs":
+        return this.#listJobs(query).then((jobs) => ({ type: "jobs", jobs, time: timeOf() }));
+    }
+  }
+
+  /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */
+  #claimedNow(query: QueryForJobs<"worker">): readonly ClaimedJob[] | undefined {
+    const worker = this.#records.workers.get(keyOfWorker(query));
+    if (worker === undefined) return undefined;
+    const queue = this.#records.queues.get(worker.queue);
+    const claimed: ClaimedJob[] = [];
+    let length = 0;
+    for (const [at, claim] of worker.running.entries()) {
+      const job = claim > query.after ? this.#records.jobs.get(worker.jobs[at] ?? "") : undefined;
+      if (queue === undefined || job === undefined) continue;
+      length += lengthOfJob(job);
+      if (claimed.length > 0 && length > MAX_ANSWER_LENGTH) break;
+      const { id, data, key, attempt, progress, isUndoing } = job;
+      const { maxAttempts, timeoutMs } = queue;
+      claimed.push({
+        claim,
+        id,
+        data,
+        key,
+        attempt,
+        maxAttempts,
+        progress,
+        isUndoing,
+        timeoutMs,
+      });
+    }
+    return claimed;
+  }
+
+  async #listQueues({
+    after,
+    limit,
+    queue: name,
+  }: QueryForJobs<"queues">): Promise<readonly QueueStatus[]> {
+    const queues: QueueStatus[] = [];
+    const start = after === undefined ? name : `${after}\0`;
+    const end = name === undefined ? undefined : `${name}\0`;
+    for await (const [, queue] of this.#records.queues.range({ start, end })) {
+      if (queues.length === limit) break;
+      queues.push(statusOf(queue));
+    }
+    return queues;
+  }
+
+  async #listJobs({ queue, after, limit }: QueryForJobs<"jobs">): Promise<readonly JobStatus[]> {
+    const jobs: JobStatus[] = [];
+    const start = after === undefined ? `${queue}\0` : `${keyOfJob(queue, after)}\0`;
+    for await (const [, job] of this.#records.jobs.range({ start, end: `${queue}\x01` })) {
+      if (jobs.length === limit) break;
+      jobs.push(this.#statusOf(job));
+    }
+    return jobs;
+  }
+
+  #statusOf({ id, state, time, at, key, priority, attempt, worker }: Readonly<Job>): JobStatus {
+    const isWaiting = state === "ready" || state === "blocked";
+    const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
+    const { host, process } = lease ?? {};
+    return {
+      id,
+      state: isWaiting ? "waiting" : state,
+      time,
+      at,
+      key,
+      priority,
+      attempt,
+      host,
+      process,
+    };
+  }
+}
+
+/** Returns the topic for the dead letters. It differs from those of workers and locks, which begin with a number. */
+export function topicOfDeadLetters(queue: string): string {
+  return `dead/${queue}`;
+}
+
+function statusOf(queue: Readonly<Queue>): QueueStatus {
+  const { name, isPaused, waiting, delayed, running, dead, finished, undone, free } = queue;
+  const { maxAttempts, baseMs, maxMs, maxRunning, maxPerSecond, timeoutMs } = queue;
+  const counts = { waiting, delayed, running, dead, finished, undone, freeWorkers: free.length };
+  const settings = { maxAttempts, baseMs, maxMs, maxRunning, maxPerSecond, timeoutMs };
+  return { name, isPaused, ...counts, ...settings };
+}

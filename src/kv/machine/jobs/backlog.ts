@@ -1,0 +1,149 @@
+/** The jobs of all queues that do not run: they are delayed, wait for another job with the same key, or can start. */
+
+import { PRIORITIES } from "../../protocol/job-operations.ts";
+import type { JobPriority } from "../../protocol/job-operations.ts";
+import type { Deadline, Deadlines } from "../deadlines.ts";
+import { appendTo, removeFrom } from "../linked-records.ts";
+import type { LinkedList, Relink } from "../linked-records.ts";
+import { keyOfJob } from "./records.ts";
+import type { Job, JobRecords, Queue } from "./records.ts";
+
+/** One of so many jobs that a queue starts is the one that is ready for the longest time, whatever its priority. */
+const OLDEST_EVERY = 8;
+
+/** Number of digits of every safe integer, with leading zeros. */
+const ORDER_DIGITS = 16;
+
+export class Backlog {
+  readonly #records: JobRecords;
+  readonly #deadlines: Deadlines;
+  readonly #appointments: Deadlines;
+
+  /** `deadlines` have cluster times, and `appointments` those of the wall clock. */
+  constructor(records: JobRecords, deadlines: Deadlines, appointments: Deadlines) {
+    this.#records = records;
+    this.#deadlines = deadlines;
+    this.#appointments = appointments;
+  }
+
+  /** Makes a job wait until a cluster time, or until its appointment. A job that holds its key keeps it. */
+  delay(queue: Queue, jobKey: string, job: Job, until: number): void {
+    job.state = "delayed";
+    job.worker = undefined;
+    job.time = until;
+    job.order = queue.order += 1;
+    queue.delayed += 1;
+    this.#deadlinesOf(job).add(deadlineOf(jobKey, job));
+  }
+
+  /** Adds the job of a deadline that has passed. Returns its queue. */
+  addDue(deadlineId: string, time: number): Queue {
+    const jobKey = deadlineId.slice(ORDER_DIGITS + 1);
+    const job = this.#records.jobs.linked(jobKey);
+    const queue = this.#records.queues.linked(job.queue);
+    queue.delayed -= 1;
+    this.add(queue, jobKey, job, time);
+    return queue;
+  }
+
+  /** Adds a job that is due. It can start, unless another job holds its key. */
+  add(queue: Queue, jobKey: string, job: Job, time: number): void {
+    queue.waiting += 1;
+    job.time = time;
+    job.worker = undefined;
+    job.at = undefined;
+    if (job.key !== undefined && !job.holdsKey) {
+      const key = keyOfJob(job.queue, job.key);
+      const blocked = this.#records.keys.open(key);
+      if (blocked !== undefined) {
+        job.state = "blocked";
+        Object.assign(job, appendTo(blocked, jobKey, this.#relink));
+        return;
+      }
+      this.#records.keys.add(key, { first: undefined, last: undefined });
+      job.holdsKey = true;
+    }
+    this.#makeReady(queue, jobKey, job);
+  }
+
+  /** Removes the job that starts next, and returns its key. Returns `undefined` if no job can start. */
+  take(queue: Queue): string | undefined {
+    const isForOldest = queue.started % OLDEST_EVERY === OLDEST_EVERY - 1;
+    const list = isForOldest ? this.#oldest(queue) : queue.ready.find(hasJobs);
+    const jobKey = list?.first;
+    if (list === undefined || jobKey === undefined) return undefined;
+    removeFrom(list, jobKey, this.#records.jobs.linked(jobKey), this.#relink);
+    queue.waiting -= 1;
+    return jobKey;
+  }
+
+  /** Removes a job that does not run. It keeps its key. */
+  remove(queue: Queue, jobKey: string, job: Job): void {
+    if (job.state === "delayed") {
+      this.#deadlinesOf(job).delete(deadlineOf(jobKey, job));
+      queue.delayed -= 1;
+      return;
+    }
+    const list =
+      job.state === "blocked"
+        ? this.#records.keys.linked(keyOfJob(job.queue, job.key ?? ""))
+        : readyList(queue, job.priority);
+    removeFrom(list, jobKey, job, this.#relink);
+    queue.waiting -= 1;
+  }
+
+  /** Makes a job that has ended give its key to the next job that waits for it. */
+  releaseKey(queue: Queue, { holdsKey, key: name = "" }: Readonly<Job>): void {
+    if (!holdsKey) return;
+    const key = keyOfJob(queue.name, name);
+    const blocked = this.#records.keys.linked(key);
+    const next = blocked.first;
+    if (next === undefined) return this.#records.keys.delete(key);
+    const job = this.#records.jobs.linked(next);
+    removeFrom(blocked, next, job, this.#relink);
+    job.holdsKey = true;
+    this.#makeReady(queue, next, job);
+  }
+
+  #deadlinesOf({ at }: Job): Deadlines {
+    return at === undefined ? this.#deadlines : this.#appointments;
+  }
+
+  #makeReady(queue: Queue, jobKey: string, job: Job): void {
+    job.state = "ready";
+    job.order = queue.order += 1;
+    const { previous, next } = appendTo(readyList(queue, job.priority), jobKey, this.#relink);
+    job.previous = previous;
+    job.next = next;
+  }
+
+  /** Returns the list that begins with the job that became ready first. */
+  #oldest(queue: Queue): LinkedList | undefined {
+    const orderOf = ({ first = "" }: LinkedList): number =>
+      this.#records.jobs.get(first)?.order ?? 0;
+    return queue.ready
+      .filter(hasJobs)
+      .toSorted((left, right) => orderOf(left) - orderOf(right))
+      .at(0);
+  }
+
+  readonly #relink: Relink = (jobKey, link, neighbour) => {
+    this.#records.jobs.linked(jobKey)[link] = neighbour;
+  };
+}
+
+function readyList(queue: Queue, priority: JobPriority): LinkedList {
+  const list = queue.ready[PRIORITIES.indexOf(priority)];
+  if (list === undefined) throw new RangeError(`unknown priority ${priority}`);
+  return list;
+}
+
+function hasJobs({ first }: LinkedList): boolean {
+  return first !== undefined;
+}
+
+/** The deadlines of jobs that become due at the same time are in the order in which the jobs were added. */
+function deadlineOf(jobKey: string, { time, at = time, order }: Job): Deadline {
+  const position = String(order).padStart(ORDER_DIGITS, "0");
+  return { time: at, kind: "job", id: `${position}/${jobKey}` };
+}

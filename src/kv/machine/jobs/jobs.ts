@@ -1,0 +1,372 @@
+/**
+ * Queues and their jobs. Workers are a part of the replicated state: the command that makes a job ready, or ends another one, also assigns
+ * the next job to a worker. So workers do not compete for jobs, and a job costs two commands.
+ */
+
+import type { Table, Tables } from "../../../interfaces/tables.ts";
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
+import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
+import { plainCodec } from "../../protocol/plain.ts";
+import { ADDED, DEAD, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
+import type { OperationResult } from "../../protocol/results.ts";
+import type { TransactionOperation } from "../../protocol/transactions.ts";
+import { Deadlines } from "../deadlines.ts";
+import type { Deadline } from "../deadlines.ts";
+import type { LeaseHolder, Leases } from "../leases.ts";
+import { timeAfter } from "../moment.ts";
+import type { Handlers, Moment } from "../moment.ts";
+import { Backlog } from "./backlog.ts";
+import { DeadLetters } from "./dead-letters.ts";
+import { onFailure, onSuccess, retryDelay } from "./pace.ts";
+import { JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
+import type { Job, Queue, Successor } from "./records.ts";
+import { Workers } from "./workers.ts";
+import type { ReleasedJob } from "./workers.ts";
+
+/** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
+export const MAX_WAITING = 100_000;
+
+/** Maximum number of queues that are subscribed to a topic. */
+export const MAX_SUBSCRIPTIONS = 100;
+
+const ENDED: EndResult = Object.freeze({ status: "ok" });
+const LOST_CLAIM: EndResult = Object.freeze({ status: "lost" });
+
+/** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
+type Execute = (operations: readonly TransactionOperation[], moment: Moment) => string | undefined;
+
+/** An attempt that has failed. */
+interface Failure {
+  readonly reason: string;
+  /** Whether the job must not run again, not even to undo its progress. */
+  readonly isFinal: boolean;
+  /** The process that ran the job. */
+  readonly holder: LeaseHolder | undefined;
+}
+
+export class Jobs {
+  readonly records: JobRecords;
+  readonly deadLetters: DeadLetters;
+  /** The moments at which appointments become due, in milliseconds since 1970. */
+  readonly appointments: Deadlines;
+  readonly #successors: Table<Successor>;
+  /** The names of the queues that are subscribed to each topic. */
+  readonly #topics: Table<readonly string[]>;
+  readonly #backlog: Backlog;
+  readonly #workers: Workers;
+  readonly #leases: Leases;
+  readonly #onDeath: (queue: string) => void;
+  /** Names of the queues in which a job may be able to start. Always empty between two commands. */
+  readonly #touched = new Set<string>();
+
+  /** `onWorker` is called with the key of each worker that gets a job or is removed, and `onDeath` for each new dead letter. */
+  constructor(
+    tables: Tables,
+    { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
+    onWorker: (workerKey: string) => void,
+    onDeath: (queue: string) => void,
+  ) {
+    this.records = new JobRecords(tables);
+    this.deadLetters = new DeadLetters(tables);
+    this.#successors = tables.table("job-successors", plainCodec());
+    this.#topics = tables.table("topics", plainCodec());
+    this.appointments = new Deadlines(tables, "appointments");
+    this.#backlog = new Backlog(this.records, deadlines, this.appointments);
+    const context = { records: this.records, backlog: this.#backlog, deadlines, leases };
+    this.#workers = new Workers(context, onWorker);
+    this.#leases = leases;
+    this.#onDeath = onDeath;
+  }
+
+  /** Adds jobs. If the result is no success, nothing has changed. */
+  operate(operation: JobOperation, moment: Moment): OperationResult {
+    if (operation.type === "enqueue") return this.#enqueue(operation, moment);
+    return this.#publish(operation, moment);
+  }
+
+  /** Returns the handlers of all commands for jobs. `execute` is for the operations of jobs that are done. */
+  handlers(execute: Execute): Handlers<JobOperation["type"] | JobCommand["type"]> {
+    return {
+      enqueue: (command, moment) => this.#enqueue(command, moment),
+      publish: (command, moment) => this.#publish(command, moment),
+      finish: (command, moment) => {
+        const workerKey = keyOfWorker(command);
+        const ends = command.ends.map((end) => this.#end(workerKey, end, moment, execute));
+        return { status: "finished", ends };
+      },
+      "configure-queue": (command, moment) => {
+        const { type: _, queue, ...settings } = command;
+        Object.assign(this.#openQueue(queue, moment), DEFAULT_SETTINGS, settings);
+        return OK;
+      },
+      "pause-queue": ({ queue, isPaused }, moment) => {
+        // A misspelled name must not create a queue.
+        if (this.records.queues.get(queue) === undefined) return NOT_FOUND;
+        this.#openQueue(queue, moment).isPaused = isPaused;
+        return OK;
+      },
+      work: (command, moment) => {
+        this.#openQueue(command.queue, moment);
+        return this.#workers.register(command);
+      },
+      record: (command) => this.#record(command),
+      leave: (command, moment) => {
+        this.#leases.useNumber(command.lease, command.request);
+        for (const released of this.#workers.remove(command)) this.#return(released, moment);
+        return OK;
+      },
+      redrive: (command, moment) => this.#redrive(command, moment),
+      "delete-job": (command, moment) => this.#delete(command, moment),
+      "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
+      subscribe: (command) => this.#subscribe(command),
+    };
+  }
+
+  /** Returns whether there is a job with this id that has not ended. */
+  has(queue: string, id: string): boolean {
+    return this.records.jobs.get(keyOfJob(queue, id)) !== undefined;
+  }
+
+  /** Handles a deadline or an appointment that has passed. */
+  onDeadline({ kind, id }: Pick<Deadline, "kind" | "id">, moment: Moment): void {
+    this.#touched.add(kind === "job" ? this.#backlog.addDue(id, moment.time).name : id);
+  }
+
+  /** Removes a worker whose lease has ended. Its jobs have failed. */
+  loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): void {
+    // This text is replicated, so a change of it needs a new format version.
+    const process = `the process ${holder.process}@${holder.host} that ran the job`;
+    const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
+    for (const released of this.#workers.remove(id))
+      this.#fail(released, { reason, isFinal: false, holder }, moment);
+  }
+
+  /**
+   * Starts jobs in all queues that have changed. Must be called after each command, and when everything that expires at this moment was
+   * removed. Otherwise, a worker whose lease ends now could get a job.
+   */
+  assign({ time }: Moment): void {
+    if (this.#touched.size === 0) return;
+    for (const name of this.#touched) {
+      // A queue does not exist if the transaction that has created it was undone.
+      const queue = this.records.queues.open(name);
+      if (queue !== undefined) this.#workers.assign(queue, time);
+    }
+    this.#touched.clear();
+  }
+
+  /** Returns a queue that can be changed, and makes sure that it starts jobs after this command. */
+  #openQueue(name: string, { time }: Moment): Queue {
+    this.#touched.add(name);
+    const found = this.records.queues.open(name);
+    if (found !== undefined) return found;
+    const queue = newQueue(name, time);
+    this.records.queues.add(name, queue);
+    return queue;
+  }
+
+  #publish({ topic, id, data }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
+    const queues = this.#topics.get(topic) ?? [];
+    if (queues.some((name) => isFull(this.records.queues.get(name)))) return FULL;
+    for (const queue of queues) this.#enqueue({ queue, id, data }, moment);
+    return OK;
+  }
+
+  #enqueue(operation: Omit<EnqueueOperation, "type">, moment: Moment): ResultOf<"enqueue"> {
+    const { queue: name, id, data, key, priority = "normal", delayMs = 0, at } = operation;
+    const jobKey = keyOfJob(name, id);
+    // Most ids come from clients, and rise. So there is usually no need to search the database.
+    const isHighest = id > (this.records.queues.get(name)?.highestId ?? "");
+    const found = isHighest ? undefined : this.records.jobs.get(jobKey);
+    if (found !== undefined && this.#update(jobKey, found, data)) return UPDATED;
+    const queue = this.#openQueue(name, moment);
+    if (found === undefined && queue.dead > 0 && this.deadLetters.has(jobKey)) return DEAD;
+    if (isFull(queue)) return FULL;
+    if (isHighest) queue.highestId = id;
+    const dueAt = delayMs === 0 ? moment.time : timeAfter(moment, delayMs);
+    if (found === undefined) {
+      this.#add(queue, jobKey, newJob(operation), dueAt, moment);
+    } else {
+      this.records.jobs.linked(jobKey).hasSuccessor = true;
+      this.#successors.set(jobKey, { data, key, priority, dueAt, at });
+      queue.waiting += 1;
+    }
+    return ADDED;
+  }
+
+  /**
+   * Replaces the data of the job that runs last. So if the first one is retried, older data does not run after newer data. Returns false if
+   * the job has begun and has no successor.
+   */
+  #update(jobKey: string, found: Readonly<Job>, data: string): boolean {
+    const successor = found.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    if (successor !== undefined) {
+      this.#successors.set(jobKey, { ...successor, data });
+      return true;
+    }
+    if (found.state === "running" || found.progress !== undefined) return false;
+    this.records.jobs.linked(jobKey).data = data;
+    return true;
+  }
+
+  #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { time }: Moment): void {
+    this.records.jobs.add(jobKey, job);
+    if (dueAt > time || job.at !== undefined) this.#backlog.delay(queue, jobKey, job, dueAt);
+    else this.#backlog.add(queue, jobKey, job, time);
+  }
+
+  /** Removes a job that has ended. The job that waits for its key can run now, and its successor becomes a job. */
+  #remove({ queue, jobKey }: ReleasedJob, moment: Moment): void {
+    const job = this.records.jobs.read(jobKey);
+    this.#backlog.releaseKey(queue, job);
+    this.records.jobs.delete(jobKey);
+    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    if (successor === undefined) return;
+    this.#successors.delete(jobKey);
+    queue.waiting -= 1;
+    const next = newJob({ ...successor, queue: job.queue, id: job.id });
+    this.#add(queue, jobKey, next, successor.dueAt, moment);
+  }
+
+  #record({ claim, progress, ...worker }: KvCommand<"record">): ResultOf<"record"> {
+    const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
+    if (jobKey === undefined) return LOST;
+    this.records.jobs.linked(jobKey).progress = progress;
+    return OK;
+  }
+
+  #end(workerKey: string, end: JobEnd, moment: Moment, execute: Execute): EndResult {
+    const jobKey = this.#workers.jobOf(workerKey, end.claim);
+    if (jobKey === undefined) return LOST_CLAIM;
+    // The operations save and discard records, so no record may be open.
+    const reason =
+      end.type === "done" && end.operations.length > 0
+        ? execute(end.operations, moment)
+        : undefined;
+    const released = this.#workers.release(workerKey, jobKey);
+    const { queue } = released;
+    this.#touched.add(queue.name);
+    const holder = this.#leases.get(Number.parseInt(workerKey, 10));
+    if (reason !== undefined) {
+      this.#fail(released, { reason, isFinal: false, holder }, moment);
+      return { status: "refused", reason };
+    }
+    switch (end.type) {
+      case "done":
+      case "undone":
+        onSuccess(queue, moment.time);
+        queue[end.type === "done" ? "finished" : "undone"] += 1;
+        this.#remove(released, moment);
+        break;
+      case "failed":
+        this.#fail(released, { reason: end.reason, isFinal: false, holder }, moment);
+        break;
+      case "dead":
+        this.#bury(released, { reason: end.reason, isFinal: end.isFinal, holder }, moment);
+        break;
+      case "returned":
+        this.#return(released, moment);
+    }
+    return ENDED;
+  }
+
+  /** Adds a job again whose attempt does not count. */
+  #return({ queue, jobKey }: ReleasedJob, { time }: Moment): void {
+    const job = this.records.jobs.linked(jobKey);
+    job.attempt -= 1;
+    this.#touched.add(queue.name);
+    this.#backlog.add(queue, jobKey, job, time);
+  }
+
+  #fail(released: ReleasedJob, failure: Failure, moment: Moment): void {
+    const { queue, jobKey } = released;
+    const job = this.records.jobs.linked(jobKey);
+    const { attempt } = job;
+    this.#touched.add(queue.name);
+    onFailure(queue, moment.time);
+    if (attempt >= queue.maxAttempts) return this.#bury(released, failure, moment);
+    const delayMs = retryDelay(queue, attempt, `${moment.index}/${attempt}/${jobKey}`);
+    this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
+  }
+
+  /** Makes a job a dead letter. If it has progress that was not undone yet, the job first runs again to undo it, unless `isFinal` is set. */
+  #bury(released: ReleasedJob, { reason, isFinal, holder }: Failure, moment: Moment): void {
+    const { queue, jobKey } = released;
+    const job = this.records.jobs.linked(jobKey);
+    if (job.progress !== undefined && !job.isUndoing && !isFinal) {
+      job.isUndoing = true;
+      job.attempt = 0;
+      return this.#backlog.add(queue, jobKey, job, moment.time);
+    }
+    this.deadLetters.add(queue, jobKey, job, reason, (holder?.epoch ?? 0) + moment.time);
+    this.#onDeath(queue.name);
+    this.#remove(released, moment);
+  }
+
+  async #redrive(
+    { queue: name, id }: KvCommand<"redrive">,
+    moment: Moment,
+  ): Promise<ResultOf<"redrive">> {
+    let count = 0;
+    for (const [letterKey, letter] of await this.deadLetters.find(name, id)) {
+      const jobKey = keyOfJob(name, letter.id);
+      if (this.records.jobs.get(jobKey) !== undefined) continue;
+      const queue = this.#openQueue(name, moment);
+      this.deadLetters.delete(queue, letterKey, letter);
+      const job = newJob({ ...letter, queue: name }, letter.progress, letter.isUndoing);
+      this.#add(queue, jobKey, job, moment.time, moment);
+      count += 1;
+    }
+    return { status: "redriven", count };
+  }
+
+  async #delete(
+    { queue: name, id }: KvCommand<"delete-job">,
+    moment: Moment,
+  ): Promise<ResultOf<"delete-job">> {
+    const letters = await this.deadLetters.find(name, id);
+    const jobKey = keyOfJob(name, id);
+    const job = this.records.jobs.open(jobKey);
+    if (job === undefined && letters.length === 0) return NOT_FOUND;
+    const queue = this.#openQueue(name, moment);
+    for (const [letterKey, letter] of letters) this.deadLetters.delete(queue, letterKey, letter);
+    if (job === undefined) return OK;
+    if (job.hasSuccessor) {
+      job.hasSuccessor = false;
+      this.#successors.delete(jobKey);
+      queue.waiting -= 1;
+    }
+    if (job.worker === undefined) this.#backlog.remove(queue, jobKey, job);
+    else this.#workers.release(job.worker, jobKey);
+    this.#remove({ queue, jobKey }, moment);
+    return OK;
+  }
+
+  async #deleteDeadLetters(
+    { queue: name, withProgress, after, until }: KvCommand<"delete-dead-letters">,
+    moment: Moment,
+  ): Promise<ResultOf<"delete-dead-letters">> {
+    const end = until ?? this.records.queues.get(name)?.deaths ?? 0;
+    const { found, last } = await this.deadLetters.between(name, after, end);
+    const letters = found.filter(([, { progress }]) => withProgress || progress === undefined);
+    for (const [letterKey, letter] of letters)
+      this.deadLetters.delete(this.#openQueue(name, moment), letterKey, letter);
+    const [count, kept] = [letters.length, found.length - letters.length];
+    return { status: "deleted", count, kept, after: last, until: end };
+  }
+
+  #subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">): ResultOf<"subscribe"> {
+    const others = (this.#topics.get(topic) ?? []).filter((name) => name !== queue);
+    if (isSubscribed && others.length >= MAX_SUBSCRIPTIONS) return FULL;
+    const queues = isSubscribed ? [...others, queue] : others;
+    if (queues.length > 0) this.#topics.set(topic, queues);
+    else this.#topics.delete(topic);
+    return OK;
+  }
+}
+
+function isFull(queue: Readonly<Queue> | undefined): boolean {
+  return queue !== undefined && queue.waiting + queue.delayed >= MAX_WAITING;
+}

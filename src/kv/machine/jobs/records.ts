@@ -1,0 +1,177 @@
+/** The records of queues, jobs and workers. */
+
+import type { Tables } from "../../../interfaces/tables.ts";
+import { PRIORITIES } from "../../protocol/job-operations.ts";
+import type { EnqueueOperation, JobPriority } from "../../protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
+import type { WorkerId } from "../../protocol/jobs.ts";
+import type { QueueStatus } from "../../protocol/jobs-queries.ts";
+import { plainCodec } from "../../protocol/plain.ts";
+import type { LinkedList, Links } from "../linked-records.ts";
+import { Drafts } from "./drafts.ts";
+import { newPace } from "./pace.ts";
+import type { Pace } from "./pace.ts";
+
+type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
+
+/** A queue. It exists from the first command that names it. */
+export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
+  /** For each priority, the jobs that can start now. */
+  readonly ready: readonly LinkedList[];
+  /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
+  readonly free: string[];
+  /** Number of jobs that were added or became ready since the queue exists. */
+  order: number;
+  /** The highest id that a job of this queue had. */
+  highestId: string;
+  /** Number of jobs that became dead letters since the queue exists. */
+  deaths: number;
+  /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
+  wakeAt: number;
+}
+
+/** A job that has not ended. */
+export interface Job extends Links {
+  readonly queue: string;
+  readonly id: string;
+  data: string;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  /** "blocked": the job is due, but another job holds its key. */
+  state: "delayed" | "blocked" | "ready" | "running";
+  /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
+  time: number;
+  /** The moment in milliseconds since 1970 at which an appointment becomes due. `undefined` as soon as it is due. */
+  at: number | undefined;
+  /** The value of `order` of the queue when the job was added or became ready. */
+  order: number;
+  /** Whether the job holds its key. It does from the moment at which it is due and no other job holds the key, until its end. */
+  holdsKey: boolean;
+  /** Number of attempts, including the present one. */
+  attempt: number;
+  /** Key of the worker that runs the job. */
+  worker: string | undefined;
+  progress: string | undefined;
+  isUndoing: boolean;
+  /** Whether there is a further job with this id, which waits until this one has ended. */
+  hasSuccessor: boolean;
+}
+
+/** A job that waits until another one with the same id has ended. */
+export interface Successor {
+  readonly data: string;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  /** Cluster time in milliseconds at which the job becomes due, unless it is an appointment. */
+  readonly dueAt: number;
+  readonly at: number | undefined;
+}
+
+export interface Worker {
+  readonly queue: string;
+  concurrency: number;
+  /** Number of claims so far. It is also the number of the last one. */
+  claims: number;
+  /** The claims of the running jobs, in ascending order. */
+  readonly running: number[];
+  /** The keys of these jobs, in the same order. */
+  readonly jobs: string[];
+}
+
+export function keyOfJob(queue: string, id: string): string {
+  return `${queue}\0${id}`;
+}
+
+export function keyOfWorker({ lease, request }: WorkerId): string {
+  return `${lease}/${request}`;
+}
+
+/** Returns a job that is not in any list yet. */
+export function newJob(
+  { queue, id, data, key, priority = "normal", at }: Omit<EnqueueOperation, "type">,
+  progress?: string,
+  isUndoing: boolean = false,
+): Job {
+  return {
+    queue,
+    id,
+    data,
+    key,
+    priority,
+    state: "ready",
+    time: 0,
+    at,
+    order: 0,
+    holdsKey: false,
+    attempt: 0,
+    worker: undefined,
+    progress,
+    isUndoing,
+    hasSuccessor: false,
+    previous: undefined,
+    next: undefined,
+  };
+}
+
+/** Returns an empty queue. `time` is the cluster time in milliseconds. */
+export function newQueue(name: string, time: number): Queue {
+  return {
+    name,
+    ...DEFAULT_SETTINGS,
+    isPaused: false,
+    waiting: 0,
+    delayed: 0,
+    running: 0,
+    dead: 0,
+    finished: 0,
+    undone: 0,
+    ready: PRIORITIES.map(() => ({ first: undefined, last: undefined })),
+    free: [],
+    order: 0,
+    highestId: "",
+    deaths: 0,
+    wakeAt: 0,
+    ...newPace(time),
+  };
+}
+
+/** The records that change often. */
+export class JobRecords {
+  readonly queues: Drafts<Queue>;
+  readonly jobs: Drafts<Job>;
+  readonly workers: Drafts<Worker>;
+  /** For each key of a job that is held, the jobs that wait for it. */
+  readonly keys: Drafts<LinkedList>;
+
+  constructor(tables: Tables) {
+    this.queues = new Drafts(tables.table("queues", plainCodec<Queue>()), copyOfQueue);
+    this.jobs = new Drafts(tables.table("jobs", plainCodec<Job>()));
+    this.workers = new Drafts(tables.table("workers", plainCodec<Worker>()), copyOfWorker);
+    this.keys = new Drafts(tables.table("job-keys", plainCodec<LinkedList>()));
+  }
+
+  /** Writes all changes to the tables. Must be called at the end of each batch, and before an attempt that can be undone. */
+  save(): void {
+    this.queues.save();
+    this.jobs.save();
+    this.workers.save();
+    this.keys.save();
+  }
+
+  /** Forgets all changes since `save`. */
+  discard(): void {
+    this.queues.discard();
+    this.jobs.discard();
+    this.workers.discard();
+    this.keys.discard();
+  }
+}
+
+function copyOfQueue(queue: Queue): Queue {
+  const ready = queue.ready.map(({ first, last }) => ({ first, last }));
+  return { ...queue, ready, free: queue.free.slice(), starts: queue.starts.slice() };
+}
+
+function copyOfWorker(worker: Worker): Worker {
+  return { ...worker, running: worker.running.slice(), jobs: worker.jobs.slice() };
+}

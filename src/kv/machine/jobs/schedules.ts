@@ -1,0 +1,198 @@
+/**
+ * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader decides with its wall clock which occurrence is
+ * due and computes the next one, and all members apply its decision. Each decision names the revision of the schedule that the leader has seen.
+ * So each occurrence adds one job, even if two leaders have decided about it or the schedule has changed in the meantime.
+ */
+
+import type { LogIndex } from "../../../core/types.ts";
+import type { Table, Tables } from "../../../interfaces/tables.ts";
+import type { ResultOf } from "../../protocol/commands.ts";
+import { Cron } from "../../protocol/cron.ts";
+import type { QueryForJobs } from "../../protocol/jobs-queries.ts";
+import { plainCodec } from "../../protocol/plain.ts";
+import { FULL, OK } from "../../protocol/results.ts";
+import type {
+  ClockCommand,
+  ScheduleSettings,
+  ScheduleStatus,
+  ScheduleStep,
+  SetScheduleCommand,
+} from "../../protocol/schedules.ts";
+import type { Moment } from "../moment.ts";
+import type { Jobs } from "./jobs.ts";
+
+/** Maximum number of schedules. */
+export const MAX_SCHEDULES = 10_000;
+
+/** Maximum number of schedules that the leader checks at a time. It can do nothing else meanwhile, so this must not take long. */
+const MAX_CHECKS = 100;
+
+const MINUTE = 60_000;
+
+/** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
+const MIN_CATCH_UP_MS = MINUTE;
+
+/** If the last occurrence is so far in the future, the wall clock of a leader was wrong. */
+const WRONG_BY_MS = 24 * 60 * MINUTE;
+
+interface Schedule extends ScheduleStatus, ScheduleSettings {
+  /** Log index of the last change of this record. */
+  readonly revision: LogIndex;
+}
+
+export class Schedules {
+  readonly #table: Table<Schedule>;
+  readonly #jobs: Jobs;
+  /**
+   * For each schedule, the time of the wall clock at which the leader must look at it. 0 if it must do so at once. Members can have different
+   * values here.
+   */
+  readonly #checkAt = new Map<string, number>();
+  /** The schedules that the leader will check although they are not due. */
+  #checks: Iterator<string> = this.#checkAt.keys();
+
+  constructor(tables: Tables, jobs: Jobs) {
+    this.#table = tables.table("schedules", plainCodec());
+    this.#jobs = jobs;
+  }
+
+  /** Must be called after the tables were opened or restored. */
+  async load(): Promise<void> {
+    await this.#jobs.appointments.load();
+    this.#checkAt.clear();
+    for await (const [name] of this.#table.range()) this.#checkAt.set(name, 0);
+  }
+
+  /** Creates or changes a schedule. A changed one keeps `next`: if that has just passed, the new settings also apply to the time since then. */
+  set(command: SetScheduleCommand, { index }: Moment): ResultOf<"set-schedule"> {
+    const { type: _, ...settings } = command;
+    const { name } = settings;
+    const found = this.#table.get(name);
+    if (found === undefined && this.#checkAt.size >= MAX_SCHEDULES) return FULL;
+    if (found !== undefined && hasSettings(found, settings)) return OK;
+    const { last, next } = found ?? {};
+    this.#table.set(name, { ...settings, revision: index, last, next });
+    this.#checkAt.set(name, 0);
+    return OK;
+  }
+
+  delete(name: string): ResultOf<"delete-schedule"> {
+    this.#table.delete(name);
+    this.#checkAt.delete(name);
+    return OK;
+  }
+
+  /** Returns the command that the leader should propose now, if there is one. `time` is that of its wall clock. */
+  commandDue(time: number): ClockCommand | undefined {
+    const steps = this.#stepsDue(time);
+    if (steps.length > 0) return { type: "clock", time, steps };
+    return time < this.#jobs.appointments.next
+      ? undefined
+      : { type: "clock", time, steps: undefined };
+  }
+
+  /**
+   * Adds the jobs that are due. The caller must then assign them to workers. `onDue` is called after each appointment, and can let the event
+   * loop handle other events.
+   */
+  async execute(
+    { time, steps = [] }: ClockCommand,
+    moment: Moment,
+    onDue: () => Promise<void> | undefined,
+  ): Promise<ResultOf<"clock">> {
+    for await (const due of this.#jobs.appointments.takeDue(time)) {
+      this.#jobs.onDeadline(due, moment);
+      await onDue();
+    }
+    for (const step of steps) this.#carryOut(step, time, moment);
+    return OK;
+  }
+
+  /** Returns schedules in order of their names. */
+  async list({ after, limit }: QueryForJobs<"schedules">): Promise<readonly ScheduleStatus[]> {
+    const schedules: ScheduleStatus[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    for await (const [, schedule] of this.#table.range({ start })) {
+      if (schedules.length === limit) break;
+      const { data: _, revision: __, ...status } = schedule;
+      schedules.push(status);
+    }
+    return schedules;
+  }
+
+  #carryOut(
+    { name, revision, occurrence, next }: ScheduleStep,
+    time: number,
+    moment: Moment,
+  ): void {
+    const schedule = this.#table.get(name);
+    if (schedule?.revision !== revision) return;
+    let { last } = schedule;
+    if (occurrence !== undefined && !this.#isSkipped(schedule)) {
+      const { queue, data } = schedule;
+      const job = { type: "enqueue", queue, id: jobIdOf(name, occurrence), data } as const;
+      if (this.#jobs.operate(job, moment).status === "full") {
+        // The leader tries again as long as the occurrence is not too old.
+        this.#checkAt.set(name, time + MINUTE);
+        return;
+      }
+      last = occurrence;
+    }
+    this.#table.set(name, { ...schedule, revision: moment.index, last, next });
+    this.#checkAt.set(name, next);
+  }
+
+  #isSkipped({ name, overlap, queue, last }: Schedule): boolean {
+    return overlap === "skip" && last !== undefined && this.#jobs.has(queue, jobIdOf(name, last));
+  }
+
+  #stepsDue(now: number): readonly ScheduleStep[] {
+    // One other schedule is checked each time. So all recover if a wall clock was wrong, or if the clocks of a time zone change on another day
+    // than they would have according to an older version of Node.
+    const checked = this.#checks.next();
+    if (checked.done === true) this.#checks = this.#checkAt.keys();
+    const steps: ScheduleStep[] = [];
+    let checks = 0;
+    for (const [name, checkAt] of this.#checkAt) {
+      if (checkAt > now && name !== checked.value) continue;
+      if (checks === MAX_CHECKS) break;
+      checks += 1;
+      const schedule = this.#table.get(name);
+      const step = schedule && stepOf(schedule, now);
+      const { next = 0 } = schedule ?? {};
+      if (step === undefined) this.#checkAt.set(name, next > now ? next : now + MINUTE);
+      else steps.push(step);
+    }
+    return steps;
+  }
+}
+
+/** Returns what must happen to a schedule now: it is due, or its next occurrence must be computed. */
+function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
+  const { name, revision, catchUpMs, last = 0, next: expected = Infinity } = schedule;
+  // If the clock was set back after the last occurrence, that must not add a second job.
+  const begin = last > now + WRONG_BY_MS ? 0 : last;
+  // No occurrence before the expected one was missed.
+  const missedSince = Math.min(now, expected - 1);
+  const oldest = now - Math.max(catchUpMs, MIN_CATCH_UP_MS);
+  try {
+    const cron = new Cron(schedule.cron, schedule.timeZone);
+    const occurrence = cron.latest(Math.max(begin, missedSince, oldest - 1), now);
+    const next = cron.next(Math.max(begin, now));
+    if (occurrence !== undefined) return { name, revision, occurrence, next };
+    return next === schedule.next ? undefined : { name, revision, next };
+  } catch {
+    // This version of Node does not know the time zone. The schedule waits for another leader.
+    return undefined;
+  }
+}
+
+/** Returns the id of the job of an occurrence, such as "report/2030-01-01T00:00Z". */
+function jobIdOf(name: string, occurrence: number): string {
+  return `${name}/${new Date(occurrence).toISOString().slice(0, 16)}Z`;
+}
+
+function hasSettings(schedule: Schedule, settings: ScheduleSettings): boolean {
+  const names = Object.keys(settings) as (keyof ScheduleSettings)[];
+  return names.every((name) => schedule[name] === settings[name]);
+}

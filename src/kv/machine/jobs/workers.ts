@@ -1,0 +1,138 @@
+/** The workers of all queues, and the jobs that they run. */
+
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import type { WorkerId } from "../../protocol/jobs.ts";
+import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";
+import type { Deadlines } from "../deadlines.ts";
+import type { Leases } from "../leases.ts";
+import type { Backlog } from "./backlog.ts";
+import { nextStart, onStart } from "./pace.ts";
+import { keyOfWorker } from "./records.ts";
+import type { JobRecords, Queue, Worker } from "./records.ts";
+
+/** A job that its worker does not run any more. It is in no list, so the caller must add or delete it. */
+export interface ReleasedJob {
+  readonly queue: Queue;
+  readonly jobKey: string;
+}
+
+/** The state that workers use. */
+interface Context {
+  readonly records: JobRecords;
+  readonly backlog: Backlog;
+  readonly deadlines: Deadlines;
+  readonly leases: Leases;
+}
+
+const REFUSALS = { lost: LOST, used: REFUSED, full: OVERLOADED } as const;
+
+export class Workers {
+  readonly #records: JobRecords;
+  readonly #context: Context;
+  readonly #onChange: (workerKey: string) => void;
+
+  /** `onChange` is called for each worker that gets a job or is removed. */
+  constructor(context: Context, onChange: (workerKey: string) => void) {
+    this.#records = context.records;
+    this.#context = context;
+    this.#onChange = onChange;
+  }
+
+  /** Registers a worker, or changes its concurrency. Its queue must exist. */
+  register(command: KvCommand<"work">): ResultOf<"work"> {
+    const { lease, request, queue, concurrency } = command;
+    const { leases } = this.#context;
+    const workerKey = keyOfWorker(command);
+    const known = this.#records.workers.get(workerKey);
+    if (known === undefined) {
+      const reference = { kind: "worker", reference: String(request) } as const;
+      const attached = leases.attachNew(lease, request, reference);
+      if (attached !== "ok") return REFUSALS[attached];
+      const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
+      this.#records.workers.add(workerKey, worker);
+    } else if (known.queue !== queue) return REFUSED;
+    this.#setConcurrency(workerKey, concurrency);
+    return OK;
+  }
+
+  /** Removes a worker, if it exists. Returns its jobs. */
+  remove(id: WorkerId): readonly ReleasedJob[] {
+    const workerKey = keyOfWorker(id);
+    const worker = this.#records.workers.open(workerKey);
+    if (worker === undefined) return [];
+    this.#setConcurrency(workerKey, 0);
+    const released = worker.jobs.slice().map((jobKey) => this.release(workerKey, jobKey));
+    this.#records.workers.delete(workerKey);
+    this.#context.leases.detach(id.lease, "worker", String(id.request));
+    this.#onChange(workerKey);
+    return released;
+  }
+
+  /** Returns the key of the job that a worker has claimed, or `undefined` if it does not have this claim any more. */
+  jobOf(workerKey: string, claim: number): string | undefined {
+    const worker = this.#records.workers.get(workerKey);
+    return worker?.jobs[worker.running.indexOf(claim)];
+  }
+
+  /** Ends the claim of a worker on a job. */
+  release(workerKey: string, jobKey: string): ReleasedJob {
+    const worker = this.#records.workers.linked(workerKey);
+    const queue = this.#records.queues.linked(worker.queue);
+    const wasFull = !hasPlace(worker);
+    const at = worker.jobs.indexOf(jobKey);
+    worker.jobs.splice(at, 1);
+    worker.running.splice(at, 1);
+    if (wasFull && hasPlace(worker)) queue.free.push(workerKey);
+    queue.running -= 1;
+    return { queue, jobKey };
+  }
+
+  /** Starts jobs as long as there are jobs, free workers, and no limit of the queue is reached. */
+  assign(queue: Queue, time: number): void {
+    while (queue.free.length > 0 && queue.ready.some(({ first }) => first !== undefined)) {
+      const startAt = nextStart(queue, time);
+      if (startAt > time) return this.#wake(queue, startAt);
+      this.#start(queue, time);
+    }
+  }
+
+  #start(queue: Queue, time: number): void {
+    const jobKey = this.#context.backlog.take(queue);
+    const workerKey = queue.free.shift();
+    if (jobKey === undefined || workerKey === undefined) return;
+    const worker = this.#records.workers.linked(workerKey);
+    worker.claims += 1;
+    worker.running.push(worker.claims);
+    worker.jobs.push(jobKey);
+    if (hasPlace(worker)) queue.free.push(workerKey);
+    const job = this.#records.jobs.linked(jobKey);
+    job.state = "running";
+    job.time = time;
+    job.attempt += 1;
+    job.worker = workerKey;
+    queue.running += 1;
+    onStart(queue, time);
+    this.#onChange(workerKey);
+  }
+
+  /** Makes sure that the queue is looked at again at a cluster time, unless this depends on more than time. */
+  #wake(queue: Queue, time: number): void {
+    if (time === Infinity || time === queue.wakeAt) return;
+    queue.wakeAt = time;
+    this.#context.deadlines.set({ time, kind: "queue", id: queue.name });
+  }
+
+  #setConcurrency(workerKey: string, concurrency: number): void {
+    const worker = this.#records.workers.linked(workerKey);
+    const queue = this.#records.queues.linked(worker.queue);
+    const hadPlace = hasPlace(worker);
+    worker.concurrency = concurrency;
+    if (hasPlace(worker) === hadPlace) return;
+    if (hadPlace) queue.free.splice(queue.free.indexOf(workerKey), 1);
+    else queue.free.push(workerKey);
+  }
+}
+
+function hasPlace({ jobs, concurrency }: Worker): boolean {
+  return jobs.length < concurrency;
+}

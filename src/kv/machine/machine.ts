@@ -1,0 +1,357 @@
+/**
+ * The key-value store as a replicated state machine (section 2). Results depend only on the log. An invalid command or a failed
+ * condition is a result, not an exception.
+ */
+
+import type { LogIndex } from "../../core/types.ts";
+import { systemClock } from "../../interfaces/clock.ts";
+import type { Clock } from "../../interfaces/clock.ts";
+import type { LedCluster } from "../../interfaces/leader-task.ts";
+import type {
+  AppliedCommand,
+  DurableState,
+  FullDiskAdvice,
+  StateMachine,
+} from "../../interfaces/state-machine.ts";
+import type { Tables } from "../../interfaces/tables.ts";
+import { Topics } from "../../interfaces/waiting.ts";
+import type { Wait } from "../../interfaces/waiting.ts";
+import { loadWhenOpen } from "../../tables/load-when-open.ts";
+import { memoryTables } from "../../tables/memory.ts";
+import { isPromise } from "../../util/promises.ts";
+import { adviceFor, decodeCommand, FORMAT_VERSION, STORE_NAME } from "../protocol/commands.ts";
+import type { CommandType, KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
+import type { QueryForJobs } from "../protocol/jobs-queries.ts";
+import type { KvOperation } from "../protocol/keys.ts";
+import type { RequestId } from "../protocol/locks.ts";
+import type { LockQuery } from "../protocol/locks-queries.ts";
+import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
+import { INVALID, LOST, OK } from "../protocol/results.ts";
+import type { KvOperationResult } from "../protocol/results.ts";
+import { Deadlines } from "./deadlines.ts";
+import { Format } from "./format.ts";
+import { JobAnswers, topicOfDeadLetters } from "./jobs/answers.ts";
+import { Jobs } from "./jobs/jobs.ts";
+import { Schedules } from "./jobs/schedules.ts";
+import { Keys } from "./keys.ts";
+import { Leases } from "./leases.ts";
+import { Locks } from "./locks.ts";
+import type { Handlers, Moment } from "./moment.ts";
+import { executeForJob, executeTransaction } from "./transactions.ts";
+import { UndoableTables } from "./undoable-tables.ts";
+import { Watches } from "./watch/watches.ts";
+
+/** Maximum time between two commands in milliseconds while something can expire. */
+const MAX_IDLE_MS = 60_000;
+
+/** Number of things that expire before the event loop handles other events. */
+const EXPIRED_PER_TURN = 500;
+
+interface MachineOptions {
+  /** The highest format version that this build supports. */
+  readonly formatVersion?: number | undefined;
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * The state machine of the key-value store. Commands are encoded by `encodeCommand`. The caller must not modify the values in
+ * results and answers, because they belong to the store.
+ */
+export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAnswer> {
+  readonly name: string = STORE_NAME;
+  readonly durable: DurableState | undefined;
+  readonly formatVersion: number;
+  readonly #tables: UndoableTables;
+  readonly #format: Format;
+  readonly #deadlines: Deadlines;
+  readonly #leases: Leases;
+  readonly #locks: Locks;
+  readonly #keys: Keys;
+  readonly #jobs: Jobs;
+  readonly #jobAnswers: JobAnswers;
+  readonly #schedules: Schedules;
+  readonly #handlers: Handlers;
+  readonly #clock: Clock;
+  readonly #topics = new Topics();
+  readonly #watches: Watches;
+  /** Cluster time of the last command since the start of this member. */
+  #time = 0;
+  /** The latest cluster time that this member knows, and when it was current, in milliseconds of the clock. */
+  #known = { time: 0, at: 0 };
+  /** Number of things that have expired because of the current command. */
+  #expired = 0;
+
+  constructor(
+    tables: Tables = memoryTables(),
+    { formatVersion = FORMAT_VERSION, clock = systemClock }: MachineOptions = {},
+  ) {
+    this.#clock = clock;
+    const topics = this.#topics;
+    this.#watches = new Watches(clock);
+    this.#tables = new UndoableTables(tables);
+    this.#format = new Format(this.#tables, formatVersion);
+    this.#deadlines = new Deadlines(this.#tables);
+    this.#leases = new Leases(this.#tables, this.#deadlines);
+    this.#locks = new Locks(this.#tables, this.#leases, (id) => topics.notify(topicOf(id)));
+    this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases);
+    this.#jobs = new Jobs(
+      this.#tables,
+      { deadlines: this.#deadlines, leases: this.#leases },
+      (workerKey) => topics.notify(workerKey),
+      (queue) => topics.notify(topicOfDeadLetters(queue)),
+    );
+    this.#jobAnswers = new JobAnswers(this.#jobs, this.#leases, topics);
+    this.#schedules = new Schedules(this.#tables, this.#jobs);
+    this.#handlers = this.#createHandlers();
+    this.durable = tables.durable && loadWhenOpen(tables.durable, () => this.#load());
+    this.formatVersion = formatVersion;
+  }
+
+  /** Returns a promise only if something expires, because the records that are due must be found. */
+  apply(commands: readonly AppliedCommand[]): readonly KvResult[] | Promise<readonly KvResult[]> {
+    const results: KvResult[] = [];
+    for (const command of commands) {
+      const result = this.#applyCommand(command);
+      if (isPromise(result)) return this.#applyRest(commands, results, result);
+      results.push(result);
+      this.#reportChanges();
+    }
+    this.#onApplied(commands);
+    return results;
+  }
+
+  /**
+   * Returns a command that the leader should propose now, although no client has sent it. If something can expire, there is a command
+   * at least once a minute. So if all members restart at once, they continue with almost the same cluster time.
+   */
+  commandDue(cluster: LedCluster): KvCommand | undefined {
+    this.#known = { time: cluster.time, at: this.#clock.now() };
+    const { next } = this.#deadlines;
+    const isTickDue = next < Infinity && cluster.time >= Math.min(next, this.#time + MAX_IDLE_MS);
+    return (
+      this.#format.commandDue(cluster) ??
+      // Before every command, everything expires that is due. A tick is the last choice, because one can be due each time.
+      this.#schedules.commandDue(Math.floor(this.#clock.wallTime())) ??
+      (isTickDue ? { type: "tick" } : undefined)
+    );
+  }
+
+  /** Refuses commands that the caller has encoded: `quorate/kv` does not export their format. */
+  encodeCommand(): never {
+    throw new TypeError("the key-value store accepts only commands of a KvClient");
+  }
+
+  whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
+    const command = decodeCommand(payload, this.formatVersion);
+    return command === undefined ? "refuse" : adviceFor(command);
+  }
+
+  query(query: MachineQuery, index?: LogIndex): MachineAnswer | Wait | Promise<MachineAnswer> {
+    if (index !== undefined) this.#watches.onApplied(index);
+    switch (query.type) {
+      case "get":
+        return { type: "get", found: this.#keys.get(query.key) };
+      case "range":
+        return this.#keys.range(query);
+      case "locks":
+        return this.#listLocks(query);
+      case "request":
+        return this.#stateOf(query);
+      case "changes":
+        return this.#watches.query(query);
+      case "schedules":
+        return this.#listSchedules(query);
+      default:
+        return this.#jobAnswers.answer(query, () => this.#timeNow());
+    }
+  }
+
+  snapshot(): AsyncIterable<Uint8Array> {
+    return this.#tables.snapshot();
+  }
+
+  /**
+   * Replaces the state by that of a snapshot. If the snapshot is invalid, rejects with `RAFT_FORMAT_VERSION` or
+   * `RAFT_CORRUPT` and leaves the state unchanged.
+   */
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await this.#tables.restore(chunks);
+    await this.#load();
+    this.#watches.onRestored();
+  }
+
+  async #load(): Promise<void> {
+    this.#format.load();
+    this.#keys.load();
+    await this.#deadlines.load();
+    await this.#schedules.load();
+  }
+
+  /** Waits for the result of a command, and applies those after it. `results` are those of the commands before it. */
+  async #applyRest(
+    commands: readonly AppliedCommand[],
+    results: KvResult[],
+    current: PromiseLike<KvResult>,
+  ): Promise<readonly KvResult[]> {
+    results.push(await current);
+    this.#reportChanges();
+    for (const command of commands.slice(results.length)) {
+      const result = this.#applyCommand(command);
+      results.push(isPromise(result) ? await result : result);
+      this.#reportChanges();
+    }
+    this.#onApplied(commands);
+    return results;
+  }
+
+  /** Ends a batch of commands. Tells the clients that wait for a change. */
+  #onApplied(commands: readonly AppliedCommand[]): void {
+    this.#jobs.records.save();
+    this.#known = { time: this.#time, at: this.#clock.now() };
+    const last = commands.at(-1);
+    if (last !== undefined) this.#watches.onApplied(last.index);
+  }
+
+  /** Passes on what has changed. Must be called after each command, because all values of a large key would otherwise fill the memory. */
+  #reportChanges(): void {
+    this.#watches.onChanges(this.#keys.takeChanges());
+  }
+
+  #applyCommand(command: AppliedCommand): KvResult | Promise<KvResult> {
+    this.#time = command.time;
+    if (command.time < this.#deadlines.next) return this.#execute(command);
+    return this.#expire(command).then(() => this.#execute(command));
+  }
+
+  #execute(entry: AppliedCommand): KvResult | Promise<KvResult> {
+    const command = decodeCommand(entry.payload, this.#format.version);
+    if (command === undefined) return INVALID;
+    const result = handle(this.#handlers, command.type, command, entry);
+    if (isPromise(result)) return this.#assignAfter(result, entry);
+    this.#jobs.assign(entry);
+    return result;
+  }
+
+  async #assignAfter(result: PromiseLike<KvResult>, moment: Moment): Promise<KvResult> {
+    await result;
+    this.#jobs.assign(moment);
+    return result;
+  }
+
+  #createHandlers(): Handlers {
+    const state = { keys: this.#keys, jobs: this.#jobs, tables: this.#tables };
+    const operate = (operation: KvOperation, moment: Moment): KvOperationResult =>
+      this.#keys.operate(operation, moment);
+    return {
+      format: ({ version }) => (this.#format.raise(version) ? OK : INVALID),
+      get: operate,
+      put: operate,
+      delete: operate,
+      append: operate,
+      increment: operate,
+      "compare-and-set": operate,
+      transaction: (command, moment) => executeTransaction(command, moment, state),
+      "grant-lease": (command, moment) => {
+        this.#leases.grant(command, moment);
+        return OK;
+      },
+      "renew-lease": ({ lease, lowestRequest }, moment) =>
+        this.#leases.renew(lease, lowestRequest, moment) ? OK : LOST,
+      "end-lease": ({ lease }, moment) => this.#endLeaseNow(lease, moment),
+      tick: (_, { time }) => this.#deadlines.load(time + 1).then(() => OK),
+      acquire: (command, moment) => ({
+        status: "requested",
+        state: this.#locks.acquire(command, moment),
+      }),
+      release: (command, moment) => {
+        this.#locks.release(command, moment);
+        return OK;
+      },
+      ...this.#jobs.handlers((operations, moment) => executeForJob(operations, moment, state)),
+      "set-schedule": (command, moment) => this.#schedules.set(command, moment),
+      "delete-schedule": ({ name }) => this.#schedules.delete(name),
+      clock: (command, moment) => this.#schedules.execute(command, moment, () => this.#onExpired()),
+    };
+  }
+
+  async #listSchedules(query: QueryForJobs<"schedules">): Promise<MachineAnswer> {
+    return { type: "schedules", schedules: await this.#schedules.list(query) };
+  }
+
+  /** Estimates the cluster time for answers that people read. In an idle cluster, the last command can be old. */
+  #timeNow(): number {
+    const { time, at } = this.#known;
+    return time === 0 ? 0 : time + Math.floor(this.#clock.now() - at);
+  }
+
+  async #listLocks(query: LockQuery): Promise<MachineAnswer> {
+    const entries = await this.#locks.list(query);
+    return { type: "locks", time: this.#timeNow(), entries };
+  }
+
+  #stateOf(id: RequestId): MachineAnswer | Wait {
+    const state = this.#locks.state(id);
+    return state.status === "waiting" ? this.#topics.wait(topicOf(id)) : { type: "request", state };
+  }
+
+  /** Removes everything that has expired at this moment. */
+  async #expire(moment: Moment): Promise<void> {
+    this.#expired = 0;
+    for await (const { kind, id } of this.#deadlines.takeDue(moment.time)) {
+      if (kind === "key") this.#keys.expire(id, moment);
+      else if (kind === "lease") await this.#endLease(Number(id), moment);
+      else this.#jobs.onDeadline({ kind, id }, moment);
+      await this.#onExpired();
+    }
+    this.#assignReleased(moment);
+    this.#reportChanges();
+  }
+
+  /** Gives the locks and jobs of leases that have ended to other clients. */
+  #assignReleased(moment: Moment): void {
+    this.#locks.grantReleased(moment);
+    this.#jobs.assign(moment);
+  }
+
+  async #endLeaseNow(lease: LogIndex, moment: Moment): Promise<ResultOf<"end-lease">> {
+    this.#expired = 0;
+    await this.#endLease(lease, moment);
+    this.#assignReleased(moment);
+    return OK;
+  }
+
+  /** Ends a lease and removes everything that belongs to it. The caller must then call `#assignReleased`. */
+  async #endLease(lease: LogIndex, moment: Moment): Promise<void> {
+    const holder = this.#leases.get(lease);
+    if (holder === undefined) return;
+    for (const { kind, reference } of await this.#leases.end(lease)) {
+      if (kind === "key") this.#keys.expire(reference, moment);
+      else if (kind === "lock") this.#locks.removeReference(lease, reference);
+      else this.#jobs.loseWorker({ lease, request: Number(reference) }, holder, moment);
+      await this.#onExpired();
+    }
+  }
+
+  /** Lets the event loop handle other events from time to time, because very many things can expire at the same moment. */
+  #onExpired(): Promise<void> | undefined {
+    this.#expired += 1;
+    if (this.#expired % EXPIRED_PER_TURN !== 0) return undefined;
+    this.#reportChanges();
+    return new Promise((resolve) => this.#clock.defer(resolve));
+  }
+}
+
+/** Calls the handler of a command. The type parameter lets the compiler see that the two belong together. */
+function handle<Type extends CommandType>(
+  handlers: Handlers,
+  type: Type,
+  command: KvCommand<Type>,
+  moment: Moment,
+): ResultOf<Type> | Promise<ResultOf<Type>> {
+  return handlers[type](command, moment);
+}
+
+/** Returns the topic for the state of a request. */
+function topicOf({ name, lease, request }: RequestId): string {
+  return `${lease}/${request}/${name}`;
+}

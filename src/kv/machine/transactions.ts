@@ -1,0 +1,123 @@
+/** Executes transactions. */
+
+import { format } from "../../util/check-options.ts";
+import { isJobOperation } from "../protocol/job-operations.ts";
+import type { Condition } from "../protocol/keys.ts";
+import { meets } from "../protocol/new-value.ts";
+import { hasSucceeded, TOO_LARGE } from "../protocol/results.ts";
+import type { KvConflict, KvTransactionResult, OperationResult } from "../protocol/results.ts";
+import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
+import { lengthOf } from "../protocol/values.ts";
+import type { Jobs } from "./jobs/jobs.ts";
+import type { Keys } from "./keys.ts";
+import type { Moment } from "./moment.ts";
+import type { UndoableTables } from "./undoable-tables.ts";
+
+/**
+ * Maximum total length of the values in the results of the operations, in bytes or characters. A transaction that would exceed it is
+ * aborted.
+ */
+const MAX_ANSWER_BYTES: number = 4 * 1024 * 1024;
+
+/** The state that a transaction reads and changes. */
+export interface TransactionState {
+  readonly keys: Keys;
+  readonly jobs: Jobs;
+  readonly tables: UndoableTables;
+}
+
+/** The results of the operations that were executed, and that of the one that has failed, if any. */
+interface Executed {
+  readonly results: readonly OperationResult[];
+  readonly cause: OperationResult | undefined;
+}
+
+export function executeTransaction(
+  command: TransactionCommand,
+  moment: Moment,
+  state: TransactionState,
+): KvTransactionResult {
+  const conflict = conflictIn(command.when, state.keys);
+  const branch = conflict === undefined ? "then" : "else";
+  const { results, cause } = executeAll(command[branch], moment, state);
+  if (cause !== undefined) return { status: "aborted", branch, failedAt: results.length, cause };
+  return conflict === undefined
+    ? { status: "committed", results }
+    : { status: "conflict", ...conflict, results };
+}
+
+/** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
+export function executeForJob(
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+  state: TransactionState,
+): string | undefined {
+  const { results, cause } = executeAll(operations, moment, state);
+  const operation = cause && operations[results.length];
+  if (operation === undefined) return undefined;
+  return refusalOf(operation, cause?.status ?? "");
+}
+
+/** The text is replicated, because it is the reason of a failed job. So a change of it needs a new format version. */
+export function refusalOf(operation: TransactionOperation, status: string): string {
+  const { type } = operation;
+  const target = { publish: "topic", enqueue: "queue" }[type as string] ?? "key";
+  const name: unknown = Reflect.get(operation, target);
+  return `tx.${type}(${format(name)}) was refused: ${PROBLEMS[status] ?? status}`;
+}
+
+const PROBLEMS: Readonly<Record<string, string>> = {
+  "wrong-type": "the value of the key has another type",
+  "too-large": "the value would be too large",
+  lost: "the lease has ended",
+  overloaded: "too much belongs to the lease",
+  full: "too many jobs are waiting",
+};
+
+/** Executes operations in order. If one fails, undoes all of them. */
+function executeAll(
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+  { keys, jobs, tables }: TransactionState,
+): Executed {
+  const results: OperationResult[] = [];
+  let cause: OperationResult | undefined;
+  let answerBytes = 0;
+  const execute = (): boolean => {
+    for (const operation of operations) {
+      const result = isJobOperation(operation)
+        ? jobs.operate(operation, moment)
+        : keys.operate(operation, moment);
+      answerBytes += result.previous === undefined ? 0 : lengthOf(result.previous.value);
+      if (!hasSucceeded(result)) cause = result;
+      else if (answerBytes > MAX_ANSWER_BYTES) cause = TOO_LARGE;
+      if (cause !== undefined) return false;
+      results.push(result);
+    }
+    return true;
+  };
+  // A single operation changes nothing if it fails.
+  if (operations.length === 1) {
+    execute();
+    return { results, cause };
+  }
+  jobs.records.save();
+  tables.attempt(execute);
+  if (cause !== undefined) {
+    keys.load();
+    jobs.records.discard();
+  }
+  return { results, cause };
+}
+
+/** Returns the first condition that does not hold. */
+function conflictIn(
+  when: readonly Condition[],
+  keys: Keys,
+): Pick<KvConflict, "failedAt" | "current"> | undefined {
+  for (const [failedAt, { key, expected }] of when.entries()) {
+    const current = keys.get(key);
+    if (!meets(expected, current)) return { failedAt, current };
+  }
+  return undefined;
+}

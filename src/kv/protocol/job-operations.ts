@@ -1,0 +1,84 @@
+/** The operations that add jobs. Like an operation on a key, each is a command of its own or a part of a transaction. */
+
+import { integer, must, oneOf, optional } from "../../util/check-options.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import { MAX_KEY_TTL_MS } from "./keys.ts";
+import type { Bare } from "./results.ts";
+import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";
+
+/** Maximum size of the data of a job in bytes, as JSON text in UTF-8. The recorded steps of a saga have the same limit. */
+export const MAX_DATA_BYTES = 16_384;
+
+/** Maximum delay of a job in milliseconds: 100 years. */
+export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
+
+/** All priorities, the highest first. */
+export const PRIORITIES = ["high", "normal", "low"] as const;
+
+export type JobPriority = (typeof PRIORITIES)[number];
+
+const TEXT = `a text of 1 to ${MAX_KEY_LENGTH} characters without`;
+
+/** Names of queues and topics follow the rules for keys, but have no U+0000: it separates them from what follows in a table. */
+export const queueRule = must<string>(
+  `${TEXT} U+0000 and lone surrogates`,
+  (value) => isKey(value) && !value.includes("\0"),
+);
+
+/** Ids and keys of jobs follow the rules for keys. */
+export const jobIdRule = must<string>(`${TEXT} a lone surrogate`, isKey);
+
+/** Members do not parse the data of a job. */
+export const dataRule = must<string>(
+  `JSON text of at most ${MAX_DATA_BYTES} bytes`,
+  (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_DATA_BYTES,
+);
+
+export const jobOperations = {
+  /** Adds a job to a queue. */
+  enqueue: command({
+    fields: {
+      queue: queueRule,
+      /**
+       * Identifies the job in its queue. If the application gives no id, the client chooses one: other services use it to recognize
+       * repeated calls, so it must be unique even after a backup was restored.
+       */
+      id: jobIdRule,
+      data: dataRule,
+      /** Jobs with the same key run one after another. */
+      key: optional(jobIdRule),
+      /** Default "normal". */
+      priority: optional(oneOf(...PRIORITIES)),
+      /** Time in milliseconds of the cluster's clock until the job becomes due. Default 0. */
+      delayMs: optional(integer(0, MAX_DELAY_MS)),
+      /** The moment at which the job becomes due, in milliseconds since 1970. Excludes `delayMs`. */
+      at: optional(integer(0)),
+    },
+    problem: problemOfTime,
+    result: resultOf<Bare<"added" | "updated" | "dead" | "full">>(),
+    whenDiskIsFull: "refuse",
+  }),
+  /** Adds a job with this id to each queue that is subscribed to a topic. */
+  publish: command({
+    fields: { topic: queueRule, id: jobIdRule, data: dataRule },
+    result: resultOf<Bare<"ok" | "full">>(),
+    whenDiskIsFull: "refuse",
+  }),
+};
+
+export type JobOperation = CommandIn<typeof jobOperations>;
+export type EnqueueOperation = CommandIn<typeof jobOperations, "enqueue">;
+
+/** Returns whether this is an operation for jobs, and not one on a key. */
+export function isJobOperation(operation: { readonly type: string }): operation is JobOperation {
+  return operation.type === "enqueue" || operation.type === "publish";
+}
+
+function problemOfTime({
+  delayMs,
+  at,
+}: Partial<Record<"delayMs" | "at", unknown>>): string | undefined {
+  if (delayMs === undefined || at === undefined) return undefined;
+  return "a job can have either delayMs or at, not both";
+}

@@ -1,0 +1,32 @@
+/** All queries that members answer. A query is sent as it is, with the names of its fields. */
+
+import { rejection } from "../../errors.ts";
+import { variants } from "../../util/typed-rules.ts";
+import type { Variant } from "../../util/typed-rules.ts";
+import { changeQueries } from "./changes-changes.ts";
+import type { ChangesAnswer } from "./changes-changes.ts";
+import { jobQueries } from "./jobs-queries.ts";
+import type { AnswerOfJobs } from "./jobs-queries.ts";
+import { keyQueries } from "./keys-queries.ts";
+import { lockQueries } from "./locks-queries.ts";
+import type { AnswerOfLocks } from "./locks-queries.ts";
+import type { KvAnswer } from "./results.ts";
+
+const queries = { ...keyQueries, ...lockQueries, ...jobQueries, ...changeQueries };
+const queryRule = variants(queries);
+
+/** A query, including those that only clients use. */
+export type MachineQuery = Variant<typeof queries>;
+
+/** An answer. It has the `type` of its query. */
+export type MachineAnswer = KvAnswer | AnswerOfLocks | AnswerOfJobs | ChangesAnswer;
+
+/** The answer to a query of this type. */
+export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
+
+/** Checks the query of a client. Throws `RAFT_INVALID_COMMAND`. */
+export function machineQueryFrom(value: unknown): MachineQuery {
+  const [problem] = queryRule("the query", value);
+  if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
+  return value as MachineQuery;
+}
