@@ -4,7 +4,7 @@ import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
 import type { KvJob } from "../../src/kv/client/jobs/attempt.ts";
 import type { KvDeadLetter } from "../../src/kv/client/jobs/queue.ts";
-import type { TransactionWrites } from "../../src/kv/client/transactions-collected-writes.ts";
+import type { TransactionWrites } from "../../src/kv/client/transactions.ts";
 import type { KvValue } from "../../src/kv/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
 

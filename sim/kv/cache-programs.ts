@@ -5,7 +5,7 @@ import { deadlineSignal } from "../../src/interfaces/clock.ts";
 import type { LogIndex } from "../../src/core/types.ts";
 import { pause } from "../../src/kv/client/call-limit.ts";
 import type { KvValue } from "../../src/kv/protocol/values.ts";
-import type { KvService } from "../../src/kv/client/registry-service.ts";
+import type { KvService } from "../../src/kv/client/registry.ts";
 import type { KvEvent } from "../../src/kv/client/watch.ts";
 import { settle } from "./lock-programs.ts";
 import { broken, LEASE_TTL_MS, says } from "./process.ts";

@@ -3,9 +3,8 @@
 import { isRaftError } from "../../src/errors.ts";
 import { deadlineSignal } from "../../src/interfaces/clock.ts";
 import { pause } from "../../src/kv/client/call-limit.ts";
-import { LockHandle } from "../../src/kv/client/locks-held-lock.ts";
-import type { HeldLock } from "../../src/kv/client/locks-held-lock.ts";
-import type { KvLock } from "../../src/kv/client/locks-lock.ts";
+import { LockHandle } from "../../src/kv/client/locks.ts";
+import type { HeldLock, KvLock } from "../../src/kv/client/locks.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, LOCK, says } from "./process.ts";
 import type { Holding, Process, Step } from "./process.ts";
 

@@ -9,7 +9,7 @@ import {
   listQueues,
 } from "../kv/client/jobs/lists.ts";
 import { MAX_DEAD_LETTERS } from "../kv/machine/jobs/pace.ts";
-import type { JobList, JobStatus, QueueStatus } from "../kv/protocol/jobs-queries.ts";
+import type { JobList, JobStatus, QueueStatus } from "../kv/protocol/jobs.ts";
 import { proposeCommand, storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";

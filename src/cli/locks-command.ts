@@ -1,7 +1,7 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
 import { CoordinationCalls } from "../kv/client/coordination-calls.ts";
-import type { LockEntry, LockList } from "../kv/protocol/locks-queries.ts";
+import type { LockEntry, LockList } from "../kv/protocol/locks.ts";
 import { storeCalls } from "../kv/client/calls.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";

@@ -1,6 +1,6 @@
 /** The metrics of queues, which `quorate node` adds to those of the member. */
 
-import type { QueueStatus } from "../kv/protocol/jobs-queries.ts";
+import type { QueueStatus } from "../kv/protocol/jobs.ts";
 import { Metric } from "../metrics/prometheus.ts";
 import type { RaftNode } from "../node/node.ts";
 

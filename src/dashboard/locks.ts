@@ -2,7 +2,7 @@
 
 import type { CallOptions } from "../client/options.ts";
 import type { CoordinationCalls } from "../kv/client/coordination-calls.ts";
-import type { LockEntry } from "../kv/protocol/locks-queries.ts";
+import type { LockEntry } from "../kv/protocol/locks.ts";
 import type { LockHolder, LockList, LockState } from "./state.ts";
 
 /** Maximum number of holders and waiting processes that are read at a time. */

@@ -26,17 +26,17 @@ export { MAX_TRANSACTION_ITEMS } from "./protocol/transactions.ts";
 export type { TransactionClient } from "./client/transactions.ts";
 export type { KvValue } from "./protocol/values.ts";
 export type { Condition, Expectation, Expiry, KvOperation } from "./protocol/keys.ts";
-export type { KvQuery, RangeOptions } from "./protocol/keys-queries.ts";
+export type { KvQuery, RangeOptions } from "./protocol/keys.ts";
 export type { KvAnswer, KvEntry, KvOperationResult, VersionedValue } from "./protocol/results.ts";
 export type { KvResult } from "./protocol/commands.ts";
 
 export type { CacheOptions, KvCache } from "./client/cache.ts";
 export type { KvEvent } from "./client/watch.ts";
-export type { KvChange } from "./protocol/changes-changes.ts";
-export type { WatchOptions } from "./client/watch-watch.ts";
+export type { KvChange } from "./protocol/changes.ts";
+export type { WatchOptions } from "./client/watch.ts";
 
 export type { JobHandler, KvJob } from "./client/jobs/attempt.ts";
-export type { KvJobEvent } from "./client/jobs/attempt-client-events.ts";
+export type { KvJobEvent } from "./client/jobs/attempt.ts";
 export type {
   JobOptions,
   KvEnqueue,
@@ -58,20 +58,20 @@ export type {
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
 export type { ScheduleOptions } from "./client/jobs/schedules.ts";
-export type { KvTopic, PublishOptions } from "./client/jobs/queue-topic.ts";
-export type { TransactionWrites } from "./client/transactions-collected-writes.ts";
+export type { KvTopic, PublishOptions } from "./client/jobs/queue.ts";
+export type { TransactionWrites } from "./client/transactions.ts";
 
-export type { GrantLeaseOptions, KvLease } from "./client/leases-client-leases.ts";
+export type { GrantLeaseOptions, KvLease } from "./client/leases.ts";
 export type {
   ElectionCallOptions,
   ElectionOptions,
   KvElection,
   Leader,
 } from "./client/election.ts";
-export type { HeldLock } from "./client/locks-held-lock.ts";
-export type { KvLock, LockOptions, SemaphoreOptions } from "./client/locks-lock.ts";
+export type { HeldLock } from "./client/locks.ts";
+export type { KvLock, LockOptions, SemaphoreOptions } from "./client/locks.ts";
 export type { KvRegistration, RegisterOptions } from "./client/registry.ts";
-export type { KvService, PickOptions, ServiceInstance } from "./client/registry-service.ts";
+export type { KvService, PickOptions, ServiceInstance } from "./client/registry.ts";
 
 export { kvStore } from "./store.ts";
 export type { KvStore, KvStoreOptions } from "./store.ts";

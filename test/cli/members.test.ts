@@ -9,7 +9,7 @@ import type { RemoteStatus } from "../../src/client/status.ts";
 import type { MemberStatus } from "../../src/interfaces/members.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import { kvStore } from "../../src/kv/store.ts";
-import type { KvQuery } from "../../src/kv/protocol/keys-queries.ts";
+import type { KvQuery } from "../../src/kv/protocol/keys.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 import {
   clusterArguments,

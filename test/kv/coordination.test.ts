@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { KvClient } from "../../src/kv/client/client.ts";
-import type { HeldLock } from "../../src/kv/client/locks-held-lock.ts";
+import type { HeldLock } from "../../src/kv/client/locks.ts";
 import { onAbort } from "../../src/util/abort.ts";
 import { World } from "./support/world.ts";
 

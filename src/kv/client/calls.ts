@@ -3,6 +3,8 @@
 import { Calls } from "../../client/calls.ts";
 import type { CallOptions, ConnectOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import type { RaftError } from "../../errors.ts";
 import type { Answered } from "../../interfaces/results.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
@@ -12,7 +14,6 @@ import { detached } from "../protocol/plain.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { pause } from "./call-limit.ts";
-import { refusalError } from "./calls-refusals.ts";
 
 /** Maximum time in milliseconds for which a command is repeated because the members do not know it. */
 const MAX_REPEATING_MS = 2000;
@@ -83,4 +84,33 @@ function answered<Answer>(index: LogIndex, value: unknown): Answered<Answer> {
 function refersToLease(command: KvCommand): boolean {
   if (command.type === "transaction") return [...command.then, ...command.else].some(refersToLease);
   return "lease" in command && command.lease !== undefined;
+}
+
+/** The statuses of results that a client reports as errors. */
+export type Refusal = "invalid-command" | "lost" | "overloaded" | "full";
+
+/** Returns the error for the result of a command that the client has checked. */
+export function refusalError(status: Refusal): RaftError {
+  switch (status) {
+    case "invalid-command": {
+      const text = "some members run an older version, which does not support this command";
+      return rejection("RAFT_FORMAT_VERSION", `${text}: update all members, then try again`);
+    }
+    case "lost":
+      return rejection("RAFT_LOST", "the lease has ended");
+    case "overloaded": {
+      const text = "too many keys, locks and waiting requests belong to this lease";
+      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 10,000`);
+    }
+    case "full": {
+      const text = "too many jobs of this queue are waiting or delayed";
+      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 100,000`);
+    }
+  }
+}
+
+/** Returns whether a client reports a result with this status as an error. */
+export function isRefusal(status: string): status is Refusal {
+  const isFull = status === "overloaded" || status === "full";
+  return isFull || status === "invalid-command" || status === "lost";
 }

@@ -8,9 +8,8 @@ import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
 import { throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
-import type { Expectation, KvOperation } from "../protocol/keys.ts";
-import { rangeQuery } from "../protocol/keys-queries.ts";
-import type { RangeOptions } from "../protocol/keys-queries.ts";
+import { rangeQuery } from "../protocol/keys.ts";
+import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
@@ -20,9 +19,8 @@ import { ask, proposeCommand, storeCalls } from "./calls.ts";
 import { CoordinationCalls } from "./coordination-calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
-import { JobIds } from "./jobs/operations-job-ids.ts";
-import { KvQueue } from "./jobs/queue.ts";
-import { KvTopic } from "./jobs/queue-topic.ts";
+import { JobIds } from "./jobs/operations.ts";
+import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
@@ -43,19 +41,16 @@ import type {
   Transaction,
   WriteOptions,
 } from "./keys.ts";
-import { ClientLeases, DEFAULT_TTL_MS } from "./leases-client-leases.ts";
-import type { GrantLeaseOptions, KvLease } from "./leases-client-leases.ts";
-import { LockRequests } from "./locks.ts";
-import { KvLock, lockFrom, semaphoreFrom } from "./locks-lock.ts";
-import type { LockOptions, SemaphoreOptions } from "./locks-lock.ts";
-import { register } from "./registry.ts";
+import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
+import type { GrantLeaseOptions, KvLease } from "./leases.ts";
+import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
+import type { LockOptions, SemaphoreOptions } from "./locks.ts";
+import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
-import { KvService, prefixOf } from "./registry-service.ts";
 import { runTransaction } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
-import type { KvEvent } from "./watch.ts";
-import { watch } from "./watch-watch.ts";
-import type { WatchOptions } from "./watch-watch.ts";
+import { watch } from "./watch.ts";
+import type { KvEvent, WatchOptions } from "./watch.ts";
 
 /** Options for `KvClient.connect`. */
 export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {

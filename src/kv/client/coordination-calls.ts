@@ -3,8 +3,13 @@
 import type { Calls } from "../../client/calls.ts";
 import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../protocol/locks.ts";
-import type { LockList, LockQuery } from "../protocol/locks-queries.ts";
+import type {
+  AcquireCommand,
+  LockList,
+  LockQuery,
+  RequestId,
+  RequestState,
+} from "../protocol/locks.ts";
 import { ask, poll, proposeCommand } from "./calls.ts";
 import type { NewLease } from "./leases.ts";
 

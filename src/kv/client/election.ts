@@ -13,15 +13,11 @@ import type { Rule } from "../../util/check-options.ts";
 import { nameAfter } from "../protocol/locks.ts";
 import { valueFrom } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { CallLimit, pause } from "./call-limit.ts";
-import { Events } from "./call-limit-events.ts";
-import type { ClientLeases } from "./leases-client-leases.ts";
-import { LeasedKey } from "./leases-leased-key.ts";
-import type { KeyCalls } from "./leases-leased-key.ts";
-import type { LockOfClient, LockRequests } from "./locks.ts";
-import type { LockHandle } from "./locks-held-lock.ts";
-import type { KvEvent } from "./watch.ts";
-import type { WatchOptions } from "./watch-watch.ts";
+import { CallLimit, Events, pause } from "./call-limit.ts";
+import { LeasedKey } from "./leases.ts";
+import type { ClientLeases, KeyCalls } from "./leases.ts";
+import type { LockHandle, LockOfClient, LockRequests } from "./locks.ts";
+import type { KvEvent, WatchOptions } from "./watch.ts";
 
 /** Options for `election`. */
 export interface ElectionOptions {

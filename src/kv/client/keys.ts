@@ -22,11 +22,10 @@ import type {
 } from "../protocol/results.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { isRefusal, refusalError } from "./calls-refusals.ts";
-import type { Refusal } from "./calls-refusals.ts";
+import { isRefusal, refusalError } from "./calls.ts";
+import type { Refusal } from "./calls.ts";
 import { jobOperation } from "./jobs/operations.ts";
-import type { KvJobOperation } from "./jobs/operations.ts";
-import type { JobIds } from "./jobs/operations-job-ids.ts";
+import type { JobIds, KvJobOperation } from "./jobs/operations.ts";
 
 /** Options for a single write. */
 export interface WriteOptions extends CallOptions {

@@ -1,17 +1,170 @@
-/**
- * The client's requests for locks. A request that fails for any reason, with any outcome, is released, so that the members keep no
- * place for it.
- */
+/** Locks and semaphores of a client. */
 
+import { callRules } from "../../client/calls.ts";
 import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
-import { isRaftError, rejection } from "../../errors.ts";
-import { format } from "../../util/check-options.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../protocol/locks.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../errors.ts";
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  integer,
+  oneOf,
+  throwIfInvalid,
+} from "../../util/check-options.ts";
+import { nameRule } from "../protocol/locks.ts";
+import type { AcquireCommand, LockMode, RequestId, RequestState } from "../protocol/locks.ts";
 import { CallLimit, unlessAborted } from "./call-limit.ts";
-import type { ClientLease, LeaseUse } from "./leases.ts";
-import type { ClientLeases } from "./leases-client-leases.ts";
-import { LockHandle } from "./locks-held-lock.ts";
+import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
+
+/** Options for `lock`. */
+export interface LockOptions {
+  /** `"write"` (default) is exclusive. Several clients can hold the lock in the mode `"read"`. */
+  readonly mode?: LockMode | undefined;
+}
+
+/** Options for `semaphore`. */
+export interface SemaphoreOptions {
+  /** Maximum number of holders, at least 1. If calls differ, the most recent one counts. */
+  readonly permits: number;
+}
+
+/** Checks the arguments of `KvClient.lock`. Throws `RAFT_INVALID_OPTION`. */
+export function lockFrom(name: string, options: LockOptions): LockOfClient {
+  throwIfInvalid(nameRule("the name of a lock", name));
+  checkOptions(options, { mode: oneOf("read", "write") });
+  return { name, mode: options.mode ?? "write", permits: undefined };
+}
+
+/** Checks the arguments of `KvClient.semaphore`. Throws `RAFT_INVALID_OPTION`. */
+export function semaphoreFrom(name: string, options: SemaphoreOptions): LockOfClient {
+  throwIfInvalid(nameRule("the name of a semaphore", name));
+  checkOptions(options, { permits: integer(1) }, ["permits"]);
+  return { name, mode: "read", permits: options.permits };
+}
+
+/** A lock or a semaphore that all clients share. Each call makes a new request for it. */
+export class KvLock {
+  readonly #requests: LockRequests;
+  readonly #lock: LockOfClient;
+
+  /** Use `KvClient.lock` or `KvClient.semaphore` instead. */
+  constructor(requests: LockRequests, lock: LockOfClient) {
+    this.#requests = requests;
+    this.#lock = lock;
+  }
+
+  /**
+   * Waits until this client gets the lock. Requests are served in the order of their arrival, so a client that requests a lock twice
+   * waits for itself.
+   *
+   * By default the call waits as long as the lock is taken, and rejects with `RAFT_TIMEOUT` only if the cluster does not answer within
+   * the client's `timeoutMs`. Rejects with `RAFT_LOST` if the client could not keep its place, because the cluster was unavailable for
+   * too long. After any error, the client neither holds the lock nor waits for it.
+   */
+  acquire(options?: CallOptions): Promise<HeldLock> {
+    return this.#acquire(options);
+  }
+
+  /** Returns the lock if it is free, or `undefined` if it is taken. Rejects like `acquire`. */
+  async tryAcquire(options: CallOptions = {}): Promise<HeldLock | undefined> {
+    checkOptions(options, callRules);
+    return this.#requests.request(this.#lock, false, options);
+  }
+
+  /**
+   * Waits for the lock like `acquire`, calls a function once, releases the lock, and resolves with the result. Rejects with the error
+   * of the function. If there is none, but the lock was lost before the function had ended, rejects with `RAFT_LOST`.
+   */
+  async run<Result>(
+    call: (lock: HeldLock) => Result | Promise<Result>,
+    options?: CallOptions,
+  ): Promise<Result> {
+    throwIfInvalid(anyFunction("the first argument", call));
+    const lock = await this.#acquire(options);
+    try {
+      const result = await call(lock);
+      lock.throwIfLost();
+      return result;
+    } finally {
+      await lock.release();
+    }
+  }
+
+  async #acquire(options: CallOptions = {}): Promise<LockHandle> {
+    checkOptions(options, callRules);
+    const lock = await this.#requests.request(this.#lock, true, options);
+    if (lock === undefined) throw new TypeError("a request that waits was refused as taken");
+    return lock;
+  }
+}
+
+/** A lock or a permit of a semaphore, until it is released or lost. */
+export interface HeldLock extends AsyncDisposable {
+  /**
+   * The fencing token: the log index of the grant. Pass it with every read and write, and let the resource reject a token that is lower
+   * than the last one it saw. Read this property again before each access: it throws `RAFT_LOST` if the lock is lost or released.
+   */
+  readonly token: LogIndex;
+  /**
+   * Aborts if the lock is lost, because its lease could not be renewed for 90 % of the TTL or the client was closed. The reason is a
+   * `RaftError` with the code `RAFT_LOST`.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Releases the lock. Resolves when other clients can get it, or at once if it is lost. Can be called more than once, and never
+   * rejects.
+   */
+  release(): Promise<void>;
+}
+
+/** A lock that this client holds. */
+export class LockHandle implements HeldLock {
+  readonly lease: ClientLease;
+  readonly signal: AbortSignal;
+  readonly #name: string;
+  readonly #token: LogIndex;
+  readonly #use: LeaseUse;
+  readonly #free: () => Promise<void>;
+  #released: Promise<void> | undefined;
+
+  /** `free` releases the lock and never rejects. */
+  constructor(name: string, token: LogIndex, lease: ClientLease, free: () => Promise<void>) {
+    this.#name = name;
+    this.#token = token;
+    this.#use = lease.use();
+    this.#free = free;
+    this.lease = lease;
+    this.signal = this.#use.signal;
+  }
+
+  get token(): LogIndex {
+    if (this.#released !== undefined)
+      throw new RaftError("RAFT_LOST", `the lock ${format(this.#name)} was released`);
+    this.throwIfLost();
+    return this.#token;
+  }
+
+  /** Throws `RAFT_LOST` if the lock was lost before it was released. */
+  throwIfLost(): void {
+    if (this.#released !== undefined || !this.lease.isLost()) return;
+    const cause: unknown = this.signal.reason;
+    const text = `the lock ${format(this.#name)} is lost: ${messageOf(cause)}`;
+    throw new RaftError("RAFT_LOST", text, { cause });
+  }
+
+  release(): Promise<void> {
+    if (this.#released === undefined) {
+      this.#use.end();
+      this.#released = this.#free();
+    }
+    return this.#released;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+}
 
 /** The calls for locks. They settle within their time limit, and soon after their signal has aborted. */
 export interface LockCalls {
@@ -30,6 +183,10 @@ const MAX_ATTEMPTS = 3;
 /** The members have refused the request, but a new request can succeed. */
 const AGAIN = "again";
 
+/**
+ * The client's requests for locks. A request that fails for any reason, with any outcome, is released, so that the members keep no
+ * place for it.
+ */
 export class LockRequests {
   readonly #calls: LockCalls;
   readonly #leases: ClientLeases;

@@ -1,14 +1,20 @@
-/** Registers an instance of a service. The instance has a key, whose value is its load. */
+/** The registry of services. Each instance has the key `_service/NAME/ADDRESS`, whose value is its load. */
 
 import { rejection } from "../../errors.ts";
-import { anyFunction, checkOptions, format } from "../../util/check-options.ts";
-import type { Rules } from "../../util/check-options.ts";
+import { addressFrom } from "../../util/address.ts";
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  must,
+  throwIfInvalid,
+} from "../../util/check-options.ts";
+import type { Rule, Rules } from "../../util/check-options.ts";
+import { nameAfter } from "../protocol/locks.ts";
+import type { KvValue } from "../protocol/values.ts";
 import { CallLimit, pause, unlessAborted } from "./call-limit.ts";
-import type { ClientLease } from "./leases.ts";
-import type { ClientLeases } from "./leases-client-leases.ts";
-import { LeasedKey } from "./leases-leased-key.ts";
-import type { KeyCalls } from "./leases-leased-key.ts";
-import { addressRule, prefixOf } from "./registry-service.ts";
+import { LeasedKey } from "./leases.ts";
+import type { ClientLease, ClientLeases, KeyCalls } from "./leases.ts";
 
 /** Options for `register`. */
 export interface RegisterOptions {
@@ -33,6 +39,11 @@ const REPORT_MS = 5000;
 
 /** Time in milliseconds until a registration that has failed is repeated. */
 const RETRY_MS = 1000;
+
+const addressRule: Rule = must(
+  "host:port or [ipv6]:port with a port from 1 to 65535",
+  (value) => typeof value === "string" && isAddress(value),
+);
 
 const rules: Rules<keyof RegisterOptions> = { address: addressRule, load: anyFunction };
 
@@ -148,4 +159,80 @@ function checkedLoad(load: () => number): number {
   if (Number.isFinite(value) && value >= 0) return value;
   const text = `load must return a number of at least 0, not ${format(value)}`;
   throw rejection("RAFT_INVALID_OPTION", text);
+}
+
+/** An instance of a service. */
+export interface ServiceInstance {
+  /** `host:port` */
+  readonly address: string;
+  /** The load that the instance has reported last. */
+  readonly load: number;
+}
+
+/** Options for `pick`. */
+export interface PickOptions {
+  /** An instance that must not be returned, for example because it has not answered. */
+  readonly except?: ServiceInstance | undefined;
+}
+
+/** The keys of a service, as a cache follows them. */
+type Cache = ReadonlyMap<string, KvValue> & { close(): void };
+
+const PREFIX = "_service/";
+
+/** Returns the beginning of the keys of a service. Throws `RAFT_INVALID_OPTION` if a key with this address would be too long. */
+export function prefixOf(service: string, address: string = ""): string {
+  throwIfInvalid(nameAfter(`${PREFIX}/${address}`)("the name of a service", service));
+  return `${PREFIX}${service}/`;
+}
+
+/** Follows the instances of a service. */
+export class KvService implements Disposable {
+  readonly #cache: Cache;
+  readonly #prefix: string;
+  readonly #random: () => number;
+
+  /** Use `KvClient.service` instead. */
+  constructor(cache: Cache, prefix: string, random: () => number) {
+    this.#cache = cache;
+    this.#prefix = prefix;
+    this.#random = random;
+  }
+
+  /** The current instances by address. */
+  get instances(): ReadonlyMap<string, ServiceInstance> {
+    const instances = new Map<string, ServiceInstance>();
+    for (const [key, value] of this.#cache) {
+      const address = key.slice(this.#prefix.length);
+      // The keys of a service whose name continues with a slash have the same beginning.
+      if (isAddress(address)) instances.set(address, { address, load: Number(value) });
+    }
+    return instances;
+  }
+
+  /**
+   * Returns the less loaded of two random instances, or `undefined` if there is none. If all clients picked the instance
+   * with the lowest load, it would get all requests until it reports a higher load.
+   */
+  pick({ except }: PickOptions = {}): ServiceInstance | undefined {
+    const instances = [...this.instances.values()].filter(
+      ({ address }) => address !== except?.address,
+    );
+    const [first] = instances.splice(Math.floor(this.#random() * instances.length), 1);
+    const second = instances[Math.floor(this.#random() * instances.length)];
+    return first !== undefined && second !== undefined && second.load < first.load ? second : first;
+  }
+
+  /** Stops following the registry. Can be called more than once. */
+  close(): void {
+    this.#cache.close();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
+
+function isAddress(text: string): boolean {
+  return !text.includes("/") && (addressFrom(text)?.port ?? 0) > 0;
 }

@@ -5,14 +5,36 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
-import type { AcquireCommand, LockMode, RequestId, RequestState } from "../protocol/locks.ts";
-import type { LockEntry, LockQuery } from "../protocol/locks-queries.ts";
+import type {
+  AcquireCommand,
+  LockEntry,
+  LockMode,
+  LockQuery,
+  RequestId,
+  RequestState,
+} from "../protocol/locks.ts";
 import { plainCodec } from "../protocol/plain.ts";
 import type { Leases } from "./leases.ts";
 import { appendTo, removeFrom } from "./linked-records.ts";
-import type { Links, Relink } from "./linked-records.ts";
-import type { Lock, LockRequest } from "./locks-records.ts";
+import type { LinkedList, Links, Relink } from "./linked-records.ts";
 import type { Moment } from "./moment.ts";
+
+/** A lock that is held. A free lock has no record. */
+export interface Lock extends LinkedList {
+  /** The mode of the holders. */
+  mode: LockMode;
+  /** Number of holders. */
+  holders: number;
+  /** The token of the holders. */
+  token: LogIndex;
+  /** Maximum number of holders in the mode "read". */
+  permits: number | undefined;
+  /** Number of waiting requests. They are the list. */
+  waiters: number;
+}
+
+/** A request that holds a lock or waits for it. */
+export interface LockRequest extends Omit<LockEntry, "host" | "process">, Readonly<Links> {}
 
 /** Maximum number of requests that wait for one lock. */
 export const MAX_WAITERS = 10_000;

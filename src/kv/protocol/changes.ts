@@ -1,5 +1,5 @@
 /**
- * The binary form of changes. A member encodes each change once, for all clients that watch the key.
+ * The changes of keys, the query for them, and their binary form. A member encodes each change once, for all clients that watch the key.
  *
  * ```
  * change:   | size (32 bits) | log index (64 bits) | type | key length (16 bits) | key | value |
@@ -21,10 +21,62 @@ import {
   writeUint16,
   writeUint32,
 } from "../../util/bytes.ts";
+import { integer, trueOrFalse } from "../../util/check-options.ts";
 import { malformed } from "../../util/msgpack.ts";
-import type { Changes, ChangesAnswer, KvChange, Selection } from "./changes-changes.ts";
-import { keyFrom, valueFrom } from "./values.ts";
+import { keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
 import type { KvValue } from "./values.ts";
+
+/** A change of a key. */
+export type KvChange =
+  | {
+      readonly type: "put";
+      readonly key: string;
+      readonly value: KvValue;
+      /** Log index of the change. */
+      readonly index: LogIndex;
+    }
+  | {
+      /** The key was deleted by a command, or has expired. */
+      readonly type: "delete" | "expire";
+      readonly key: string;
+      readonly value: undefined;
+      readonly index: LogIndex;
+    };
+
+/** All changes of some keys after one log index, up to and including another one. */
+export interface Changes {
+  readonly index: LogIndex;
+  /** In log order. A key appears at most once per log index. */
+  readonly changes: readonly KvChange[];
+}
+
+/** A single key, or all keys that begin with a prefix. */
+export interface Selection {
+  readonly isPrefix: boolean;
+  readonly text: string;
+}
+
+/** Asks for the changes of the selected keys after a log index. */
+export interface ChangesQuery extends Selection {
+  readonly type: "changes";
+  readonly after: LogIndex;
+  /** Whether the answer can wait for the next change. */
+  readonly wait: boolean;
+}
+
+/** The answer, in the binary form above. */
+export interface ChangesAnswer {
+  readonly type: "changes";
+  readonly encoded: Uint8Array;
+}
+
+/** The empty prefix selects all keys. */
+export const prefixRule = textUpTo(MAX_KEY_LENGTH);
+
+/** The rules of a `ChangesQuery`. */
+export const changeQueries = {
+  changes: { after: integer(0), isPrefix: trueOrFalse, text: prefixRule, wait: trueOrFalse },
+};
 
 /** An encoded change. */
 export interface EncodedChange {

@@ -3,13 +3,13 @@
 import { rejection } from "../../errors.ts";
 import { variants } from "../../util/typed-rules.ts";
 import type { Variant } from "../../util/typed-rules.ts";
-import { changeQueries } from "./changes-changes.ts";
-import type { ChangesAnswer } from "./changes-changes.ts";
-import { jobQueries } from "./jobs-queries.ts";
-import type { AnswerOfJobs } from "./jobs-queries.ts";
-import { keyQueries } from "./keys-queries.ts";
-import { lockQueries } from "./locks-queries.ts";
-import type { AnswerOfLocks } from "./locks-queries.ts";
+import { changeQueries } from "./changes.ts";
+import type { ChangesAnswer } from "./changes.ts";
+import { jobQueries } from "./jobs.ts";
+import type { AnswerOfJobs } from "./jobs.ts";
+import { keyQueries } from "./keys.ts";
+import { lockQueries } from "./locks.ts";
+import type { AnswerOfLocks } from "./locks.ts";
 import type { KvAnswer } from "./results.ts";
 
 const queries = { ...keyQueries, ...lockQueries, ...jobQueries, ...changeQueries };

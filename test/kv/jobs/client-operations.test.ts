@@ -3,10 +3,9 @@
 import * as fc from "fast-check";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import { jobOperation, jsonFrom } from "../../../src/kv/client/jobs/operations.ts";
+import { JobIds, jobOperation, jsonFrom } from "../../../src/kv/client/jobs/operations.ts";
 import type { KvEnqueue } from "../../../src/kv/client/jobs/operations.ts";
-import { JobIds } from "../../../src/kv/client/jobs/operations-job-ids.ts";
+import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import { seededRandom } from "../../support/random.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

@@ -3,10 +3,9 @@ import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../sim/kv/naive-jobs.ts";
 import { StoreModel } from "../../../sim/kv/store-model.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import type { JobEnd, WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import { PRIORITIES } from "../../../src/kv/protocol/job-operations.ts";
 import type { JobOperation } from "../../../src/kv/protocol/job-operations.ts";
-import type { JobStatus } from "../../../src/kv/protocol/jobs-queries.ts";
+import type { JobEnd, JobStatus, WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];

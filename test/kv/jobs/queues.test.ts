@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { queueMetrics } from "../../../src/cli/queue-metrics.ts";
 import type { RaftError } from "../../../src/errors.ts";
 import { KvClient } from "../../../src/kv/client/client.ts";
-import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt-client-events.ts";
+import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";
 import type { KvDeadLetter, KvQueue } from "../../../src/kv/client/jobs/queue.ts";
 import { saga } from "../../../src/kv/client/jobs/saga.ts";
 import { storeCalls } from "../../../src/kv/client/calls.ts";

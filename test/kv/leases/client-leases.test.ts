@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { CallLimit } from "../../../src/kv/client/call-limit.ts";
-import type { KvLease } from "../../../src/kv/client/leases-client-leases.ts";
+import type { KvLease } from "../../../src/kv/client/leases.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

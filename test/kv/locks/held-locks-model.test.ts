@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import type { CallOptions } from "../../../src/client/options.ts";
 import { isRaftError } from "../../../src/errors.ts";
 import type { Outcome } from "../../../src/errors.ts";
-import type { HeldLock } from "../../../src/kv/client/locks-held-lock.ts";
+import type { HeldLock } from "../../../src/kv/client/locks.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { Fate } from "../support/fake-members.ts";
 import { ManualClock } from "../support/manual-clock.ts";

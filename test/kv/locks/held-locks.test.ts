@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { HeldLock } from "../../../src/kv/client/locks-held-lock.ts";
+import type { HeldLock } from "../../../src/kv/client/locks.ts";
 import { onAbort } from "../../../src/util/abort.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { CallName, Fate } from "../support/fake-members.ts";

@@ -1,12 +1,11 @@
 /** Tests of the queries for locks, and of those that wait. */
 
 import { expect, test } from "vitest";
-import type { RequestId } from "../../../src/kv/protocol/locks.ts";
-import type { LockQuery } from "../../../src/kv/protocol/locks-queries.ts";
 import { KvMachine } from "../../../src/kv/machine/machine.ts";
+import type { LockQuery, RequestId } from "../../../src/kv/protocol/locks.ts";
+import { answerOf } from "../../support/waits.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
-import { answerOf } from "../../support/waits.ts";
 
 class Locked {
   readonly clock = new ManualClock();

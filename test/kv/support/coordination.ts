@@ -1,23 +1,22 @@
 /** Applies commands for leases, locks and jobs in the same way as the state machine: what is due expires first. */
 
 import type { Tables } from "../../../src/interfaces/tables.ts";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import { JobAnswers } from "../../../src/kv/machine/jobs/answers.ts";
-import type { JobCommand, WorkerId } from "../../../src/kv/protocol/jobs.ts";
-import { Jobs } from "../../../src/kv/machine/jobs/jobs.ts";
-import type { ClaimedJob } from "../../../src/kv/protocol/jobs-queries.ts";
-import { Keys } from "../../../src/kv/machine/keys.ts";
-import { executeForJob } from "../../../src/kv/machine/transactions.ts";
+import { Topics } from "../../../src/interfaces/waiting.ts";
 import { Deadlines } from "../../../src/kv/machine/deadlines.ts";
+import { JobAnswers } from "../../../src/kv/machine/jobs/answers.ts";
+import { Jobs } from "../../../src/kv/machine/jobs/jobs.ts";
+import { Keys } from "../../../src/kv/machine/keys.ts";
 import { Leases } from "../../../src/kv/machine/leases.ts";
 import type { Reference } from "../../../src/kv/machine/leases.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
 import { Locks } from "../../../src/kv/machine/locks.ts";
-import { Topics } from "../../../src/interfaces/waiting.ts";
-import { withoutWait } from "../../support/waits.ts";
 import type { Moment } from "../../../src/kv/machine/moment.ts";
+import { executeForJob } from "../../../src/kv/machine/transactions.ts";
 import { UndoableTables } from "../../../src/kv/machine/undoable-tables.ts";
+import type { KvResult } from "../../../src/kv/protocol/commands.ts";
+import type { ClaimedJob, JobCommand, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
+import { withoutWait } from "../../support/waits.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
 

@@ -12,7 +12,7 @@ import type {
   Connection,
   ConnectionHandler,
 } from "../../../src/interfaces/transport.ts";
-import type { KvQuery } from "../../../src/kv/protocol/keys-queries.ts";
+import type { KvQuery } from "../../../src/kv/protocol/keys.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import type { KvStore, KvStoreOptions } from "../../../src/kv/store.ts";
 import { Reads } from "../../../src/node/reads.ts";

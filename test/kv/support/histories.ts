@@ -1,10 +1,9 @@
 /** Random commands. They use few keys, so that they affect each other, and values of all types. */
 
 import * as fc from "fast-check";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
-import type { Expectation, KvOperation } from "../../../src/kv/protocol/keys.ts";
+import type { Expectation, KvOperation, KvQuery } from "../../../src/kv/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/kv/protocol/transactions.ts";
-import type { KvQuery } from "../../../src/kv/protocol/keys-queries.ts";
+import type { KvValue } from "../../../src/kv/protocol/values.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");
 

@@ -1,15 +1,14 @@
 /** A simple but slow model of the store: maps, which are copied for each transaction. */
 
+import type { Moment } from "../../../src/kv/machine/moment.ts";
 import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { Expectation, KvOperation } from "../../../src/kv/protocol/keys.ts";
-import type { KvQuery } from "../../../src/kv/protocol/keys-queries.ts";
+import type { Expectation, KvOperation, KvQuery } from "../../../src/kv/protocol/keys.ts";
 import type {
   KvAnswer,
   KvOperationResult,
   VersionedValue,
 } from "../../../src/kv/protocol/results.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
-import type { Moment } from "../../../src/kv/machine/moment.ts";
 import type { KeyCommand } from "./histories.ts";
 
 export class NaiveStore {

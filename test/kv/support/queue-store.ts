@@ -1,22 +1,24 @@
 /** A state machine with short methods for queues and workers. */
 
 import type { Tables } from "../../../src/interfaces/tables.ts";
+import { KvMachine } from "../../../src/kv/machine/machine.ts";
 import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
-import type { JobEnd, QueueSettings, WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import type { EnqueueOperation } from "../../../src/kv/protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
 import type {
   AnswerOfJobs,
   ClaimedJob,
   DeadLetterList,
+  JobEnd,
   JobStatus,
   QueryForJobs,
+  QueueSettings,
   QueueStatus,
-} from "../../../src/kv/protocol/jobs-queries.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
+  WorkerId,
+} from "../../../src/kv/protocol/jobs.ts";
+import { answerOf, withoutWait } from "../../support/waits.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { TestStore } from "./test-store.ts";
-import { answerOf, withoutWait } from "../../support/waits.ts";
 
 export type EnqueueOptions = Partial<Omit<EnqueueOperation, "type" | "id">>;
 

@@ -1,16 +1,15 @@
 /** Workers of several clients, whose members have no network. */
 
-import { answerOf } from "../../support/waits.ts";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
-import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt-client-events.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
-import type { JobEnd, QueueSettings } from "../../../src/kv/protocol/jobs.ts";
-import { JobIds } from "../../../src/kv/client/jobs/operations-job-ids.ts";
+import type { JobHandler, KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";
+import { JobIds } from "../../../src/kv/client/jobs/operations.ts";
 import { Worker } from "../../../src/kv/client/jobs/worker.ts";
 import type { WorkerSettings } from "../../../src/kv/client/jobs/worker.ts";
+import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
+import type { JobEnd, QueueSettings } from "../../../src/kv/protocol/jobs.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
+import { answerOf } from "../../support/waits.ts";
 import { FakeMembers, TestClient } from "./fake-members.ts";
 import { ManualClock } from "./manual-clock.ts";
 

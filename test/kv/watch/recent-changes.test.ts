@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../src/kv/protocol/changes.ts";
-import type { Changes, KvChange, Selection } from "../../../src/kv/protocol/changes-changes.ts";
+import type { Changes, KvChange, Selection } from "../../../src/kv/protocol/changes.ts";
 import { RecentChanges } from "../../../src/kv/machine/watch/recent-changes.ts";
 import { readInteger } from "../../../src/util/bytes.ts";
 import { value as anyValue } from "../support/histories.ts";

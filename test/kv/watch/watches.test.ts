@@ -3,11 +3,7 @@
 import { expect, test } from "vitest";
 import type { Wait } from "../../../src/interfaces/waiting.ts";
 import { changesFrom } from "../../../src/kv/protocol/changes.ts";
-import type {
-  Changes,
-  ChangesAnswer,
-  Selection,
-} from "../../../src/kv/protocol/changes-changes.ts";
+import type { Changes, ChangesAnswer, Selection } from "../../../src/kv/protocol/changes.ts";
 import { PROGRESS_EVERY_MS } from "../../../src/kv/machine/watch/waiting-polls.ts";
 import { Watches } from "../../../src/kv/machine/watch/watches.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";

@@ -1,15 +1,14 @@
 /** One attempt of a job: what the handler sees, and how the attempt ends. */
 
+import { channel } from "node:diagnostics_channel";
 import { isNativeError } from "node:util/types";
 import { messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
 import { format, isObject } from "../../../util/check-options.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
-import type { EndResult, JobEnd } from "../../protocol/jobs.ts";
-import type { ClaimedJob } from "../../protocol/jobs-queries.ts";
+import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
-import type { TransactionWrites } from "../transactions-collected-writes.ts";
-import type { KvJobEvent } from "./attempt-client-events.ts";
+import type { TransactionWrites } from "../transactions.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
@@ -202,4 +201,39 @@ function textOf(value: unknown): string {
 /** Also recognizes errors of another realm, such as a `vm` context. */
 function isError(value: unknown): value is Error {
   return value instanceof Error || isNativeError(value);
+}
+
+/** A message of the channel. Each attempt has one with the type `"started"`, and one of another type when it has ended. */
+export interface KvJobEvent {
+  readonly type:
+    | "started"
+    /** The handler has returned, and its writes have taken effect. */
+    | "done"
+    /** The attempt has failed. The job runs again, or the steps of the saga are undone. */
+    | "failed"
+    /**
+     * The worker has stopped, or has lost the job before the members confirmed its end. The job runs again, unless its end had reached them.
+     */
+    | "lost"
+    /** All steps of the saga were undone. */
+    | "undone"
+    /** The job is a dead letter now. */
+    | "dead";
+  readonly queue: string;
+  /** The id of the job. */
+  readonly id: string;
+  /** Number of the attempt, starting at 1. */
+  readonly attempt: number;
+  /** The value that the handler has returned. */
+  readonly value?: unknown;
+  /** The error that the handler has thrown. */
+  readonly error?: unknown;
+  /** Says why the attempt has failed or was lost. */
+  readonly reason?: string | undefined;
+}
+
+const events = channel("quorate:job");
+
+export function reportJob(event: KvJobEvent): void {
+  if (events.hasSubscribers) events.publish(event);
 }

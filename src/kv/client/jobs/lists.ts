@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../../client/calls.ts";
 import type { CallOptions } from "../../../client/options.ts";
-import type { DeadLetter, JobList, JobStatus, QueueStatus } from "../../protocol/jobs-queries.ts";
+import type { DeadLetter, JobList, JobStatus, QueueStatus } from "../../protocol/jobs.ts";
 import { ask, proposeCommand } from "../calls.ts";
 
 /** Number of queues or jobs that are requested at a time. */

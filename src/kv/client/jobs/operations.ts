@@ -1,12 +1,13 @@
 /** Converts what an application passes to `enqueue` and `publish` into operations: the data becomes JSON text, and each job gets an id. */
 
 import { isDate } from "node:util/types";
+import type { ClientSettings } from "../../../client/options.ts";
 import { rejection } from "../../../errors.ts";
 import { anything, format, isObject } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
+import { randomHex } from "../../../util/random.ts";
 import { MAX_DATA_BYTES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobOperation, JobPriority } from "../../protocol/job-operations.ts";
-import type { JobIds } from "./operations-job-ids.ts";
 
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
 export interface JobOptions {
@@ -131,4 +132,36 @@ function invalid(text: string): Error {
 
 function tooLarge(name: string, size: string): Error {
   return rejection("RAFT_TOO_LARGE", `${name} has ${size}; the maximum is ${MAX_DATA_BYTES} bytes`);
+}
+
+/**
+ * The ids of jobs for which the application has chosen none. Those of a client rise, so that members can find out without a search that a job
+ * is new.
+ */
+export class JobIds {
+  readonly #settings: Pick<ClientSettings, "clock" | "random">;
+  /** Distinguishes this client from others, and from those that have used a restored backup. */
+  #client: string | undefined;
+  /** The highest time so far, because the wall clock can go back. In milliseconds since 1970. */
+  #time = 0;
+  /** Number of further ids with this time. */
+  #count = 0;
+
+  constructor(settings: Pick<ClientSettings, "clock" | "random">) {
+    this.#settings = settings;
+  }
+
+  /** Returns 12 hexadecimal digits of the time, 4 of a counter, and 16 random ones that all ids of this client have. */
+  next(): string {
+    const { clock, random } = this.#settings;
+    const time = Math.floor(clock.wallTime());
+    this.#count = time > this.#time ? 0 : this.#count + 1;
+    this.#time = Math.max(time, this.#time);
+    this.#client ??= randomHex(random) + randomHex(random);
+    return hex(this.#time, 12) + hex(this.#count, 4) + this.#client;
+  }
+}
+
+function hex(value: number, digits: number): string {
+  return value.toString(16).padStart(digits, "0");
 }

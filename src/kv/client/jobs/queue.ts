@@ -1,4 +1,4 @@
-/** A queue of a client, with all calls for its jobs. */
+/** The queues and topics of a client. */
 
 import { callRules } from "../../../client/calls.ts";
 import type { Calls } from "../../../client/calls.ts";
@@ -21,17 +21,15 @@ import { orReject } from "../../../util/promises.ts";
 import type { KvCommand, KvResult, ResultOf } from "../../protocol/commands.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
-import type { DeadLetterList } from "../../protocol/jobs-queries.ts";
-import { Events } from "../call-limit-events.ts";
-import { ask, poll, proposeCommand } from "../calls.ts";
-import { isRefusal, refusalError } from "../calls-refusals.ts";
-import type { ClientLeases } from "../leases-client-leases.ts";
+import type { DeadLetterList } from "../../protocol/jobs.ts";
+import { Events } from "../call-limit.ts";
+import { ask, isRefusal, poll, proposeCommand, refusalError } from "../calls.ts";
+import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
 import { deleteDeadLetters } from "./lists.ts";
 import type { KvDeletedDeadLetters } from "./lists.ts";
-import { jobOperation, jobRules } from "./operations.ts";
-import type { JobOptions } from "./operations.ts";
-import type { JobIds } from "./operations-job-ids.ts";
+import { jobOperation, jobRules, messageRules } from "./operations.ts";
+import type { JobIds, JobOptions, MessageOptions } from "./operations.ts";
 import { Worker } from "./worker.ts";
 import { WorkerCommands } from "./worker-commands.ts";
 
@@ -333,4 +331,60 @@ function enqueuedFrom(
   index: LogIndex,
 ): KvEnqueued | Promise<KvEnqueued> {
   return status === "full" ? Promise.reject(refusalError(status)) : { index, status };
+}
+
+/** Options for `publish`. */
+export interface PublishOptions extends MessageOptions, CallOptions {}
+
+/**
+ * A topic, which all clients share. It exists without having been created. All calls reject with the same errors as a write.
+ */
+export class KvTopic<Data = unknown> {
+  readonly name: string;
+  readonly #calls: Calls;
+  readonly #ids: JobIds;
+
+  /** Use `KvClient.topic` instead. Throws `RAFT_INVALID_OPTION`. */
+  constructor(calls: Calls, ids: JobIds, name: string) {
+    throwIfInvalid(queueRule("the name of a topic", name));
+    this.name = name;
+    this.#calls = calls;
+    this.#ids = ids;
+  }
+
+  /** Adds all later messages to a queue as jobs. Every process can call this. Rejects with `RAFT_INVALID_OPTION` beyond 100 queues. */
+  subscribe(queue: string, options?: CallOptions): Promise<void> {
+    return this.#subscribe(queue, true, options);
+  }
+
+  /** Ends the subscription of a queue. The jobs that it already has remain. */
+  unsubscribe(queue: string, options?: CallOptions): Promise<void> {
+    return this.#subscribe(queue, false, options);
+  }
+
+  /**
+   * Adds a job with this data to each queue that is subscribed. The jobs have the same id. Rejects like `KvQueue.enqueue`. If one of the
+   * queues is full, no queue gets a job.
+   */
+  publish(data: Data, options: PublishOptions = {}): Promise<{ readonly index: LogIndex }> {
+    return orReject(() => {
+      checkOptions(options, { ...callRules, ...messageRules });
+      const { id, ...call } = options;
+      const message = { type: "publish", topic: this.name, data, id } as const;
+      const command = jobOperation(message, this.#ids);
+      return proposeCommand(this.#calls, command, call, ({ status }, index) =>
+        isRefusal(status) ? Promise.reject(refusalError(status)) : { index },
+      );
+    });
+  }
+
+  async #subscribe(queue: string, isSubscribed: boolean, options?: CallOptions): Promise<void> {
+    throwIfInvalid(queueRule("the name of a queue", queue));
+    const command = { type: "subscribe", topic: this.name, queue, isSubscribed } as const;
+    await proposeCommand(this.#calls, command, options, ({ status }) => {
+      if (status !== "full") return undefined;
+      const text = `the topic ${format(this.name)} already has 100 queues`;
+      return Promise.reject(rejection("RAFT_INVALID_OPTION", text));
+    });
+  }
 }

@@ -3,8 +3,7 @@
 import type { Calls } from "../../../client/calls.ts";
 import { anything } from "../../../util/check-options.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
-import type { EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
-import type { ClaimedJob } from "../../protocol/jobs-queries.ts";
+import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { poll, proposeCommand } from "../calls.ts";
 import type { WorkerCalls } from "./worker.ts";
 

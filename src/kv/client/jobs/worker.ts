@@ -10,16 +10,13 @@ import { isRaftError, RaftError, rejection } from "../../../errors.ts";
 import type { RaftErrorCode } from "../../../errors.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
 import { onAbort } from "../../../util/abort.ts";
-import type { EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
-import type { ClaimedJob } from "../../protocol/jobs-queries.ts";
+import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { CallLimit, pause, untilAborted } from "../call-limit.ts";
-import type { ClientLease, LeaseUse } from "../leases.ts";
-import type { ClientLeases } from "../leases-client-leases.ts";
-import { CollectedWrites } from "../transactions-collected-writes.ts";
-import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom } from "./attempt.ts";
+import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
+import { CollectedWrites } from "../transactions.ts";
+import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
-import { reportJob } from "./attempt-client-events.ts";
-import type { JobIds } from "./operations-job-ids.ts";
+import type { JobIds } from "./operations.ts";
 
 /** The calls of a worker. They have no time limit, but settle soon after their signal has aborted. */
 export interface WorkerCalls {

@@ -7,7 +7,7 @@ import type {
   JobStatus,
   QueryForJobs,
   QueueStatus,
-} from "../../protocol/jobs-queries.ts";
+} from "../../protocol/jobs.ts";
 import type { Leases } from "../leases.ts";
 import { lengthOfJob, MAX_ANSWER_LENGTH } from "./dead-letters.ts";
 import type { DeadLetters } from "./dead-letters.ts";

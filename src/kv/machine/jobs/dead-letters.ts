@@ -1,7 +1,7 @@
 /** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
 
 import type { Table, Tables } from "../../../interfaces/tables.ts";
-import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs-queries.ts";
+import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../../protocol/plain.ts";
 import { keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";

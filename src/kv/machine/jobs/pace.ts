@@ -1,8 +1,7 @@
 /** Decides when a queue may start its next job, and how long a job waits after a failed attempt. All times are cluster time. */
 
 import { crc32 } from "node:zlib";
-import type { QueueSettings } from "../../protocol/jobs.ts";
-import type { QueueStatus } from "../../protocol/jobs-queries.ts";
+import type { QueueSettings, QueueStatus } from "../../protocol/jobs.ts";
 
 /** Number of dead letters at which a queue stops to start jobs. */
 export const MAX_DEAD_LETTERS = 1_000;

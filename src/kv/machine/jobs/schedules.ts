@@ -8,7 +8,7 @@ import type { LogIndex } from "../../../core/types.ts";
 import type { Table, Tables } from "../../../interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import { Cron } from "../../protocol/cron.ts";
-import type { QueryForJobs } from "../../protocol/jobs-queries.ts";
+import type { QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../../protocol/plain.ts";
 import { FULL, OK } from "../../protocol/results.ts";
 import type {

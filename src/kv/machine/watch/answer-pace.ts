@@ -1,7 +1,7 @@
 /** Spreads large answers over several turns of the event loop, because each client gets a copy of its own. */
 
 import type { Clock } from "../../../interfaces/clock.ts";
-import type { ChangesAnswer } from "../../protocol/changes-changes.ts";
+import type { ChangesAnswer } from "../../protocol/changes.ts";
 
 /** Size of an answer in bytes from which on it is large. */
 const LARGE_BYTES: number = 16 * 1024;

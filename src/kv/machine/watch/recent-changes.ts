@@ -14,8 +14,7 @@ import {
   sizeOfChange,
   writeChange,
 } from "../../protocol/changes.ts";
-import type { EncodedChange } from "../../protocol/changes.ts";
-import type { KvChange, Selection } from "../../protocol/changes-changes.ts";
+import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
 
 /** Maximum size of all recent changes in bytes. */
 const MAX_BYTES: number = 64 * 1024 * 1024;

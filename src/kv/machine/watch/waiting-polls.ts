@@ -9,8 +9,7 @@ import type { Queued } from "../../../client/linked-queue.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
 import { Wait } from "../../../interfaces/waiting.ts";
 import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";
-import type { EncodedChange } from "../../protocol/changes.ts";
-import type { ChangesAnswer, Selection } from "../../protocol/changes-changes.ts";
+import type { ChangesAnswer, EncodedChange, Selection } from "../../protocol/changes.ts";
 import type { RecentChanges } from "./recent-changes.ts";
 
 /** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */

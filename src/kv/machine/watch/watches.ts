@@ -8,7 +8,7 @@ import type { LogIndex } from "../../../core/types.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
 import type { Wait } from "../../../interfaces/waiting.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
-import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes-changes.ts";
+import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
 import { AnswerPace } from "./answer-pace.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
