@@ -1,7 +1,7 @@
 # A cluster of three members: kubectl apply --filename kubernetes.yaml
 #
 # Set the image first. Everyone who can reach a member can read and write, so the network policy at the end admits only pods of the
-# same namespace; not every Kubernetes network enforces it. README.md#certificates says how to use TLS, which needs the lines with #TLS.
+# same namespace; not every Kubernetes network enforces it. For TLS, which needs the lines with #TLS, see docs/kubernetes.md#certificates.
 
 # Gives each pod a name, for example quorate-0.quorate, even before it is ready.
 apiVersion: v1

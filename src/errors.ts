@@ -12,7 +12,7 @@ export type Outcome =
   /** The command may have been committed, or may still be. Only a client session makes a retry safe. */
   | "unknown";
 
-/** The error codes. A table in the README says when each of them occurs, and with which outcome. */
+/** The error codes. `docs/errors.md` says when each of them occurs, and with which outcome. */
 export const ERROR_CODES = [
   "RAFT_INVALID_OPTION",
   "RAFT_INVALID_COMMAND",

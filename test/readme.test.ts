@@ -1,4 +1,4 @@
-/** Tests the statements in the README files: their programs run, and their links, scripts, exports and error codes exist. */
+/** Tests the README, the guides and the examples: their programs run, and their links, paths, scripts, exports and error codes exist. */
 
 import { execFile, spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -24,62 +24,100 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = textOf("docs/state-machine.md");
-const map = textOf("src/README.md");
+const jobs = textOf("docs/jobs.md");
+const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
+const filesIn = (folder: string): readonly string[] =>
+  readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map(
+    (name) => `${folder}/${name}`,
+  );
+const FOLDERS = ["src", "sim", "bench", "test", "docs", "examples", "deploy"];
+const paths = FOLDERS.flatMap(filesIn);
+const documents = ["README.md", "CHANGELOG.md", ...paths.filter((path) => path.endsWith(".md"))];
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
   readonly scripts: Record<string, string>;
   readonly exports: Record<string, { readonly default?: string }>;
 };
 
-const FIRST_PROGRAM = /```js\n([\s\S]*?)```\s+```\n([\s\S]*?)```/;
-const SIMULATION = /in any test runner, or in none:\s+```js\n([\s\S]*?)```/;
-/** The programs in the documentation of the key-value store. */
-const storePrograms = [...textOf("docs/store.md").matchAll(/```js\n([\s\S]*?)```/g)].map(
-  ([, program]) => program,
-);
+const programsIn = (text: string): readonly string[] =>
+  [...text.matchAll(/```js\n([\s\S]*?)```/g)].map(([, program = ""]) => program);
 
-test("the README's program with three embedded members runs unchanged", async () => {
-  const [, program = "", output = ""] = FIRST_PROGRAM.exec(readme) ?? [];
-  expect(program.split("\n").length).toBeLessThan(35);
-  // The script is inside of the package, so that it can import the package by name. It runs in another folder, because
-  // it writes data.
-  const script = join(root, "dist", "readme-program.mjs");
+/** Returns the first program in the guides of the store and its jobs that contains `text`. */
+function storeProgram(text: string): string {
+  const [, queues = ""] = jobs.split("## Queues");
+  const program = programsIn(textOf("docs/store.md") + queues).find((each) => each.includes(text));
+  if (program === undefined) throw new Error(`no documented program contains ${text}`);
+  return program;
+}
+
+test("the README has at most 1,200 words", () => {
+  expect(readme.trim().split(/\s+/).length).toBeLessThanOrEqual(1_200);
+});
+
+test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
+  const quote = /\]\((?:\.\.\/)?examples\/([\w-]+)\.mjs\)(?:.+\n)+\n```js\n([\s\S]*?)```/g;
+  const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
+  for (const [, name = "", program = ""] of quotes) expect(exampleOf(name)).toContain(program);
+  const quoted = quotes.map(([, name]) => `examples/${name}.mjs`);
+  expect(new Set(quoted)).toEqual(new Set(filesIn("examples")));
+});
+
+/** Returns a new folder for the data of a program. */
+function workingFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "quorate-readme-"));
-  writeFileSync(script, program);
-  try {
-    const { stdout } = await promisify(execFile)(process.execPath, [script], { cwd: folder });
-    expect(stdout).toMatch(/^entry \d+ made the total 5; read back: 5\n$/);
-    expect(withoutNumbers(stdout)).toBe(withoutNumbers(output));
-  } finally {
-    rmSync(script);
-    rmSync(folder, { recursive: true });
-  }
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+/** Runs a file of the package. Returns its output. */
+async function outputOfFile(path: string, cwd = workingFolder()): Promise<string> {
+  return (await promisify(execFile)(process.execPath, [join(root, path)], { cwd })).stdout;
+}
+
+test("the example of a counter prints what the README says, and continues after a restart", async () => {
+  const [, output = ""] = /^```\n(entry .*\n)```/m.exec(readme) ?? [];
+  const folder = workingFolder();
+  const first = await outputOfFile("examples/counter.mjs", folder);
+  expect(first.replace(/\d+/, "0")).toBe(output.replace(/\d+/, "0"));
+  expect(await outputOfFile("examples/counter.mjs", folder)).toMatch(/total 10; read back: 10\n$/);
+});
+
+test("the example of the store prints its keys", async () => {
+  expect(await outputOfFile("examples/store.mjs")).toMatch(
+    /^hello; the stock: ok, at log index \d+\n$/,
+  );
+});
+
+test("the example of a waiting query receives its letter", async () => {
+  expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
 
 /** Runs a program that writes data. Returns its output. */
 async function outputInFolder(program: string): Promise<string> {
-  const script = join(root, "dist", "readme-store.mjs");
-  const folder = mkdtempSync(join(tmpdir(), "quorate-readme-"));
-  writeFileSync(script, program);
-  try {
-    return (await promisify(execFile)(process.execPath, [script], { cwd: folder })).stdout;
-  } finally {
-    rmSync(script);
-    rmSync(folder, { recursive: true });
-  }
+  // The script is inside of the package, so that it can import the package by name.
+  const script = "dist/readme-store.mjs";
+  writeFileSync(join(root, script), program);
+  onTestFinished(() => rmSync(join(root, script)));
+  return await outputOfFile(script);
 }
 
-describe("the programs in docs/store.md", () => {
-  const [store = "", changes = "", transaction = "", locks = "", , services = ""] = storePrograms;
+describe("the programs in the guides of the store and its jobs", () => {
+  const [store = "", changes, transaction, locks, services] = [
+    "kvStore()",
+    "client.cache(",
+    "sold out",
+    "client.lock(",
+    "client.register(",
+  ].map(storeProgram);
   const end = "await client.close();";
 
   test("the first program runs, and all other documented calls of the store work in one program", async () => {
-    const [errors = "", mail = "", topic = "", trips = "", schedule = ""] = [
+    const [errors, mail, topic, trips, schedule] = [
       '"quorate:job"',
       "client.queue(",
       "client.topic(",
       "saga(",
       "client.schedule(",
-    ].map((call) => storePrograms.find((each) => each?.includes(call)));
+    ].map(storeProgram);
     const stopAfterChange = `
       const ending = new AbortController();
       const { signal } = ending;
@@ -129,7 +167,6 @@ describe("the programs in docs/store.md", () => {
       "console.log(printer.signal.aborted, instance, other);",
       end,
     ];
-    expect(steps).not.toContain("");
     const output = await outputInFolder(store.replace(end, steps.join("\n")));
     expect(output.split("\n")).toEqual([
       expect.stringMatching(/^hello; the stock: ok, at log index \d+$/),
@@ -155,27 +192,34 @@ interface Worker {
   readonly output: string;
 }
 
-test("the README's order service continues the jobs of a process that is killed", async () => {
-  const [, program = ""] = /```js\n([^`]*client\.topic[\s\S]*?)```/.exec(readme) ?? [];
-  expect(program.trimEnd().split("\n").length).toBeLessThanOrEqual(40);
+/** Starts a store with one member. Returns its address. */
+async function startStore(): Promise<string> {
   const address = `127.0.0.1:${await freePorts()}`;
   const [members, storage] = [[{ id: "n1", address }], memoryStorage()];
   const transport = new TcpTransport();
   const node = await RaftNode.start({ id: "n1", members, storage, transport, ...kvStore() });
   onTestFinished(() => node.stop());
+  return address;
+}
+
+function startWorker(address: string, args: readonly string[]): Worker {
+  const env = { ...process.env, QUORATE_ENDPOINTS: address };
+  const child = spawn(process.execPath, args, { env });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  const worker = { child, output: "" };
+  child.stdout.setEncoding("utf8").on("data", (text: string) => (worker.output += text));
+  return worker;
+}
+
+test("the order service continues the jobs of a process that is killed", async () => {
+  const address = await startStore();
   const script = join(root, "dist", "readme-orders.mjs");
-  // The same program at another cluster, with a shorter lease.
-  const options = JSON.stringify({ endpoints: [address], leaseTtlMs: 2_000 });
-  writeFileSync(script, program.replace(/(?<=KvClient\.connect\()[^)]*/, options));
+  // The same program with a shorter lease.
+  const options = "{ endpoints: [$&], leaseTtlMs: 2_000 }";
+  writeFileSync(script, exampleOf("orders").replace(/(?<=KvClient\.connect\()[^)]*/, options));
   onTestFinished(() => rmSync(script));
 
-  const start = (...args: readonly string[]): Worker => {
-    const child = spawn(process.execPath, [script, ...args]);
-    onTestFinished(() => void child.kill("SIGKILL"));
-    const worker = { child, output: "" };
-    child.stdout.setEncoding("utf8").on("data", (text: string) => (worker.output += text));
-    return worker;
-  };
+  const start = (...args: readonly string[]): Worker => startWorker(address, [script, ...args]);
   const [first, second] = [start(), start("7")];
   const job = "mail { order: '7' } attempt";
   const [killed, other] = await vi.waitFor(() => {
@@ -189,11 +233,19 @@ test("the README's order service continues the jobs of a process that is killed"
   expect(await once(other.child, "exit")).toEqual([0, null]);
 });
 
+test("the example of a cron job runs its job, and ends after Ctrl-C", async () => {
+  const worker = startWorker(await startStore(), [join(root, "examples/cron.mjs")]);
+  await vi.waitFor(() => expect(worker.output).toMatch(/^the job runs with token \d+\n/), 20_000);
+  worker.child.kill("SIGINT");
+  expect(await once(worker.child, "exit")).toEqual([0, null]);
+});
+
 test("the documented cron job starts once per minute, although the leader changes between processes with different clocks", async () => {
   const MINUTE = 60_000;
-  const [, , , , text = ""] = storePrograms;
+  const [text = ""] =
+    /^async function everyMinute[\s\S]*stopping\.signal.*/m.exec(exampleOf("cron")) ?? [];
   const program = runInThisContext(
-    `async (client, job, report, shutdown, Date, setTimeout) => { ${text.replace(/^import .*$/m, "")} }`,
+    `async (client, job, console, stopping, Date, setTimeout) => { ${text} }`,
   ) as (...environment: readonly unknown[]) => Promise<void>;
   const world = await World.start();
   const { clock } = world.cluster;
@@ -208,7 +260,7 @@ test("the documented cron job starts once per minute, although the leader change
       runs.push({ minute: Math.floor(date.now() / MINUTE), token, process });
     };
     const start = (shutdown: AbortSignal): Promise<void> =>
-      program(client, job, () => undefined, shutdown, date, wait);
+      program(client, job, { error: () => undefined }, { signal: shutdown }, date, wait);
     return { client, start, shutdown: new AbortController() };
   });
   for (const { start, shutdown } of processes) void start(shutdown.signal);
@@ -238,7 +290,8 @@ test("the documented cron job starts once per minute, although the leader change
 });
 
 describe("the documented test of a state machine", () => {
-  const program = /with the `Counter` from above:\s+```js\n([\s\S]*?)```/.exec(machines)?.[1] ?? "";
+  const program =
+    programsIn(machines).find((each) => each.includes("stateMachineConformance")) ?? "";
   const counter = /^class Counter [\s\S]*?^}$/m.exec(machines)?.[0] ?? "";
 
   test("the documented test of a state machine passes with the documented counter", async () => {
@@ -302,10 +355,9 @@ test("the documented client gets results and answers of the documented counter",
 });
 
 describe("the documented simulation of a state machine", () => {
-  const program = SIMULATION.exec(machines)?.[1] ?? "";
+  const program = exampleOf("simulate");
 
   test("the documented simulation runs unchanged", async () => {
-    expect(program.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
     // Without the seed, it would make 20 runs. The run of this seed is short.
     expect(await simulationOf(program, 10)).toMatch(
       /^1 runs, \d{2,} calls answered, \d+ crashes survived\n$/,
@@ -327,10 +379,9 @@ describe("the documented simulation of a state machine", () => {
 });
 
 test("the documented simulation of a handler fails with the documented message, and passes without the mistake", async () => {
-  const program = storePrograms.find((each) => each?.includes("simulate(")) ?? "";
+  const program = exampleOf("simulate-jobs");
   const run = program.replace("simulate({", "simulate({ shrinkRuns: 0,");
-  const message =
-    /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(textOf("docs/store.md"))?.[1] ?? "";
+  const message = /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(jobs)?.[1] ?? "";
   expect(message).not.toBe("");
   // The run of this seed is short.
   expect(withoutNumbers(await simulationOf(run, 4))).toContain(withoutNumbers(message));
@@ -342,9 +393,9 @@ test("the documented simulation of a handler fails with the documented message, 
 });
 
 test("the documented programs that embed and test a state machine compile in strict TypeScript", async () => {
-  const programs = [FIRST_PROGRAM, SIMULATION].map((pattern, at) => ({
-    script: join(root, "dist", `readme-${at}.mts`),
-    text: pattern.exec(at === 0 ? readme : machines)?.[1] ?? "",
+  const programs = ["counter", "simulate"].map((name) => ({
+    script: join(root, "dist", `readme-${name}.mts`),
+    text: exampleOf(name),
   }));
   const options = "--noEmit --strict --target es2023 --module nodenext --types node";
   const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
@@ -359,7 +410,7 @@ test("the documented programs that embed and test a state machine compile in str
   }
 });
 
-/** Adds the types to a JavaScript program of the README, as the documentation describes. */
+/** Adds the types to an example, as the documentation describes. */
 function typed(program: string): string {
   return (
     'import type { AppliedCommand, StateMachine } from "quorate";\n' +
@@ -415,11 +466,6 @@ function withoutNumbers(text: string): string {
 }
 
 test("all links in the documents lead to existing files and headings", () => {
-  const guides = readdirSync(join(root, "docs")).filter((name) => name.endsWith(".md"));
-  const documents = [
-    ...["", "src", "sim", "test/mutants"].map((folder) => join(folder, "README.md")),
-    ...guides.map((name) => `docs/${name}`),
-  ];
   const broken = documents.flatMap((document) =>
     [...textOf(document).matchAll(/\]\(([^)]+)\)/g)]
       .map(([, link = ""]) => link)
@@ -445,18 +491,52 @@ function leadsSomewhere(document: string, link: string): boolean {
   );
 }
 
-test("all npm scripts in the README exist", () => {
-  const texts = [readme, textOf("sim/README.md"), textOf("bench/README.md")].join("\n");
+/** Whether the path of a file or folder ends with `name`. */
+const exists = (name: string): boolean =>
+  paths.some((path) => `/${path}`.endsWith(`/${name.replace(/\/$/, "")}`));
+
+test("all files and folders that the documents name exist", () => {
+  // A document may leave out the beginning of a path. The changelog also names what is gone.
+  const named = new RegExp(
+    String.raw`(?<![\w./-])(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
+    "g",
+  );
+  const missing = documents
+    .filter((document) => document !== "CHANGELOG.md")
+    .flatMap((document) =>
+      [...textOf(document).matchAll(named)]
+        .filter(
+          ([, name = ""]) =>
+            !exists(name) && !exists(`${name}.test.ts`) && !existsSync(join(root, name)),
+        )
+        .map(([name]) => `${document}: ${name}`),
+    );
+  expect(missing).toEqual([]);
+});
+
+test("all guides that the sources and the deployment files name exist", () => {
+  const broken = paths
+    .filter((path) => /^deploy\/|\.ts$/.test(path))
+    .flatMap((path) =>
+      [...textOf(path).matchAll(/(?<![\w/])docs\/[\w-]+\.md(?:#[\w-]+)?/g)]
+        .filter(([link]) => !leadsSomewhere("README.md", link))
+        .map(([link]) => `${path}: ${link}`),
+    );
+  expect(broken).toEqual([]);
+});
+
+test("all npm scripts in the documents exist", () => {
+  const texts = documents.map(textOf).join("\n");
   const named = [...texts.matchAll(/npm run ([a-z:]+)/g)].map(([, name]) => name ?? "");
   expect(named.length).toBeGreaterThan(0);
   expect(named.filter((name) => manifest.scripts[name] === undefined)).toEqual([]);
 });
 
-test("the README's table of entry points matches the exports of the package", async () => {
-  const table = map.slice(map.indexOf("## Entry points"), map.indexOf("`quorate` is an ES module"));
+test("the table of entry points matches the exports of the package", async () => {
+  const [table = ""] = textOf("docs/setups.md").split("## Loading the package");
   const rows = [...table.matchAll(/^\| `(quorate[^`]*)` \| (.*) \|$/gm)];
-  const paths = rows.map(([, path = ""]) => path.replace("quorate", "."));
-  expect(new Set([...paths, "./package.json"])).toEqual(new Set(Object.keys(manifest.exports)));
+  const subpaths = rows.map(([, path = ""]) => path.replace("quorate", "."));
+  expect(new Set([...subpaths, "./package.json"])).toEqual(new Set(Object.keys(manifest.exports)));
   const node = [RaftNode, RaftNode.prototype].flatMap((each) => Object.getOwnPropertyNames(each));
   const members = new Set([...node, "role", "leader", "members", "error", "stopped", "level"]);
   for (const [, path = "", what = ""] of rows) {
@@ -467,8 +547,8 @@ test("the README's table of entry points matches the exports of the package", as
   }
 });
 
-test("the README's table of errors lists all error codes", () => {
-  const table = map.slice(map.indexOf("## Errors"));
+test("the table of errors lists all error codes", () => {
+  const table = textOf("docs/errors.md");
   const rows = table.split("\n").filter((line) => line.startsWith("| `RAFT_"));
   const listed = rows.flatMap((row) =>
     [...(row.split("|")[1] ?? "").matchAll(/RAFT_[A-Z_]+/g)].map(String),
@@ -476,8 +556,8 @@ test("the README's table of errors lists all error codes", () => {
   expect(listed.toSorted()).toEqual(ERROR_CODES.toSorted());
 });
 
-test("the tests in the list of demands in docs/store.md exist", () => {
-  const [, list = ""] = textOf("docs/store.md").split("## What a distributed application needs");
+test("the tests in the list of demands exist", () => {
+  const list = textOf("docs/applications.md");
   const rows = [...list.matchAll(/^\| .* \| ([\w/-]+): (.*) \|$/gm)];
   expect(rows.length).toBe(36);
   const missing = rows.filter(
@@ -486,7 +566,8 @@ test("the tests in the list of demands in docs/store.md exist", () => {
   expect(missing.map(([row]) => row)).toEqual([]);
 });
 
-test("the functions and tests in the Figure 2 table of src/README.md exist", () => {
+test("the functions and tests in the Figure 2 table exist", () => {
+  const map = textOf("docs/architecture.md");
   const rows = map
     .slice(map.indexOf("| Figure 2 |"), map.indexOf("Beyond Figure 2:"))
     .split("\n")

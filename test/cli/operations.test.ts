@@ -1,7 +1,4 @@
-/**
- * Runs the commands of "Run it for years" in the README, with members in this process. So these commands cannot differ from what
- * works.
- */
+/** Runs the commands of the guides for operators, with members in this process. So these commands cannot differ from what works. */
 
 import { execFile } from "node:child_process";
 import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs";
@@ -17,10 +14,8 @@ const MINUTE = 60_000;
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-const readme = textOf("README.md");
-const [, years = "", kubernetes = ""] =
-  /^## Run it for years\n([^]*?)^### In Kubernetes\n([^]*?)^## /m.exec(readme) ?? [];
-const details = textOf("docs/operations.md");
+const operations = textOf("docs/operations.md");
+const kubernetes = textOf("docs/kubernetes.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */
 function commandsIn(page: string, text: string): readonly string[] {
@@ -38,9 +33,9 @@ async function outputOf(...args: readonly string[]): Promise<string> {
 }
 
 describe("the documented commands for machines", () => {
-  const [start = ""] = commandsIn(years, "quorate node");
+  const [start = ""] = commandsIn(operations, "quorate node");
 
-  test("the systemd unit and the container start a member with the command in the README", () => {
+  test("the systemd unit and the container start a member with the documented command", () => {
     const unit = textOf("deploy/quorate.service").replaceAll(/\\\n\s*/g, "");
     expect(/^ExecStart=(.*)$/m.exec(unit)?.[1]).toBe(start);
     const image = textOf("deploy/Dockerfile").replaceAll(/\\\n#\s*/g, "");
@@ -72,9 +67,9 @@ describe("the documented commands for machines", () => {
       };
       const stop = async (id: string): Promise<Ended | undefined> => running.get(id)?.stop();
       const wipe = (id: string): void => rmSync(join(folder, id), { recursive: true });
-      /** The tasks in the table of the README that have not been tested yet, with their commands. */
+      /** The tasks in the table of the guide that have not been tested yet, with their commands. */
       const tasks = new Map(
-        [...years.matchAll(/^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm)].map(
+        [...operations.matchAll(/^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm)].map(
           ([, ...row]) => row as [string, string],
         ),
       );
@@ -84,7 +79,7 @@ describe("the documented commands for machines", () => {
         return command;
       };
       const execute = (command: string): Promise<string> => outputOf(...local(command));
-      const [variable = "", list = ""] = commandsIn(years, "export");
+      const [variable = "", list = ""] = commandsIn(operations, "export");
       vi.stubEnv("QUORATE_ENDPOINTS", local(variable).join().split("=")[1]);
       onTestFinished(() => void vi.unstubAllEnvs());
 
@@ -271,8 +266,8 @@ describe("the documented commands for Kubernetes", () => {
       await pods.kubectl("kubectl exec quorate-0 -- quorate kv put greeting hello");
       await pods.kubectl("kubectl exec quorate-0 -- quorate backup /tmp/quorate.backup --force");
       await pods.kubectl("kubectl cp quorate-0:/tmp/quorate.backup quorate.backup");
-      const repair = commandsIn(details, "quorate-repair -- quorate recover");
-      const restore = commandsIn(details, "quorate-repair -- quorate restore");
+      const repair = commandsIn(kubernetes, "quorate-repair -- quorate recover");
+      const restore = commandsIn(kubernetes, "quorate-repair -- quorate restore");
       for (const command of repair) await pods.kubectl(command);
       await pods.kubectl("kubectl exec quorate-0 -- quorate kv get greeting");
       const instead = repair.flatMap((command) =>
@@ -296,9 +291,9 @@ describe("the documented commands for Kubernetes", () => {
     );
     const folder = await temporaryFolder();
     mkdirSync(join(folder, "tls"));
-    const shared = commandsIn(details, "quorate-tls");
+    const shared = commandsIn(kubernetes, "quorate-tls");
     const script = [
-      ...commandsIn(details, "for name in"),
+      ...commandsIn(operations, "for name in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "tls") });

@@ -1,0 +1,27 @@
+// Runs a job once per minute, however many processes run this program. It needs a cluster: npm start
+// Run it in several terminals: node examples/cron.mjs
+
+import { setTimeout } from "node:timers/promises";
+import { KvClient } from "quorate/kv";
+
+const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? "127.0.0.1:7101");   // the cluster of "npm start"
+const stopping = new AbortController();
+process.once("SIGINT", () => stopping.abort());
+
+async function job({ token, signal }) {
+  console.log(`the job runs with token ${token}`);                         // instead, do your work here, and pass on both
+}
+
+async function everyMinute(leader) {
+  const slot = `cron/${Math.floor(Date.now() / 60_000)}`;
+  const { status } = await client.compareAndSet(slot, { type: "absent" }, leader.token, { ttlMs: 3_600_000 });
+  if (status === "ok") await job(leader);
+}
+
+await client.election("cron", { value: `process ${process.pid}` }).run(async (leader) => {
+  while (!leader.signal.aborted) {
+    await everyMinute(leader).catch(console.error);
+    await setTimeout(1_000);
+  }
+}, { signal: stopping.signal });
+await client.close();

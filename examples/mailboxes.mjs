@@ -1,0 +1,31 @@
+// A query that waits until there is something to answer.
+// Run it: node examples/mailboxes.mjs
+
+import { jsonCommand, jsonState, memoryStorage, RaftNode, Topics } from "quorate";
+import { RaftClient, withClients } from "quorate/client";
+import { TcpTransport } from "quorate/tcp";
+
+const topics = new Topics();   // one for each state machine
+const mailboxes = jsonState({
+  name: "mailboxes",
+  initial: {},
+  apply(letters, { to, text }) {
+    letters[to] = text;
+    topics.notify(to);
+  },
+  query: (letters, user) => letters[user] ?? topics.wait(user),
+});
+
+const address = "127.0.0.1:7321";
+const node = await RaftNode.start({
+  id: "n1", members: [{ id: "n1", address }], ...withClients(mailboxes),
+  storage: memoryStorage(), transport: new TcpTransport(),
+});
+const client = RaftClient.connect({ endpoints: [address], stateMachine: "mailboxes" });
+
+const letter = client.read("ann", { timeoutMs: 60_000 });                  // waits, because the mailbox is empty
+await client.propose(jsonCommand({ to: "ann", text: "hello" }));
+console.log(`ann has received: ${(await letter).answer}`);
+
+await client.close();
+await node.stop();

@@ -1,0 +1,18 @@
+// Tests the handler of a queue in simulated clusters. It fails on purpose, because the handler can charge a customer twice.
+// Run it: node examples/simulate-jobs.mjs
+
+import { simulate } from "quorate/sim";
+
+await simulate({
+  model: () => ({ charges: [] }),                                          // a fake of the bank
+  jobs: {
+    async invoice(job, tx, { model }) {
+      model.charges.push(job.id);                                          // charges the card
+      tx.put(`paid/${job.data.order}`, 1);
+    },
+  },
+  workload: ({ store, random }) => store.queue("invoice").enqueue({ order: random.below(1_000) }),
+  atEnd({ model: { charges } }) {
+    if (new Set(charges).size < charges.length) throw new Error("a customer has paid twice");
+  },
+});
