@@ -1,73 +1,111 @@
-/** Reads command-line arguments. An invalid one throws `UsageError` with the option and its value. */
+/** Options that several commands share, and their values. An invalid one throws `UsageError` with the option and its value. */
 
 import { readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
-import { parseArgs } from "node:util";
-import type { ParseArgsConfig } from "node:util";
+import { Option } from "commander";
+import type { Command } from "commander";
 import { addressFrom } from "../util/address.ts";
 import { messageOf } from "../errors.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
 import { UsageError } from "./failures.ts";
-import { DEFAULT_ENDPOINTS } from "./help.ts";
 
-export const TLS_OPTIONS = {
-  "tls-cert": { type: "string" },
-  "tls-key": { type: "string" },
-  "tls-ca": { type: "string" },
-} as const;
+/** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
+export const DEFAULT_BASE_PORT = 7101;
+export const DEFAULT_ENDPOINTS: readonly string[] = [0, 1, 2].map(
+  (offset) => `127.0.0.1:${DEFAULT_BASE_PORT + offset}`,
+);
 
-/** Options that `kv` and `status` share. */
-export const CLIENT_OPTIONS = {
-  endpoints: { type: "string" },
-  timeout: { type: "string" },
-  json: { type: "boolean" },
-  "tls-cert": { type: "string" },
-  "tls-key": { type: "string" },
-  "tls-ca": { type: "string" },
-} as const;
+export const DEFAULT_CLUSTER_ID = "quorate";
 
-type ValuesOf<Options extends ParseArgsConfig["options"]> = ReturnType<
-  typeof parseArgs<{ readonly options: Options }>
->["values"];
+const DEFAULT_TIMEOUT_MS = 5000;
 
-/** Calls `parseArgs` and converts its errors to `UsageError`. */
-export function parse<const Config extends ParseArgsConfig>(
-  config: Config,
-): ReturnType<typeof parseArgs<Config>> {
-  try {
-    return parseArgs(config);
-  } catch (error) {
-    const text = messageOf(error).replaceAll("\n", " ");
-    // The second sentence explains how to pass values that begin with a dash, which does not help with a misspelled option.
-    const isMistyped = text.startsWith("Unknown option '--");
-    throw new UsageError(isMistyped ? (text.split(". ")[0] ?? text) : text);
-  }
+/** Bounds of a duration in milliseconds. */
+export const DURATION = { min: 1, max: 86_400_000 } as const;
+
+type TlsFlags = { readonly tlsCert?: string; readonly tlsKey?: string; readonly tlsCa?: string };
+type ConnectionFlags = TlsFlags & { readonly endpoints?: string };
+
+/** Values of the options that `asClient` declares. */
+export type ClientFlags = ConnectionFlags & { readonly timeout?: number; readonly json?: true };
+
+/** Settings for connections to the members. `KvClient.connect` checks the endpoints. */
+export interface ClientSettings {
+  readonly endpoints: readonly string[];
+  readonly timeoutMs: number;
+  readonly tls: TlsOptions | undefined;
 }
 
-export function required(option: string, value: string | undefined): string {
-  if (value !== undefined && value !== "") return value;
-  throw new UsageError(`--${option} is missing`);
+/** An option whose value is converted to `Value`. */
+type Parsed<Flags extends string, Value, Default = undefined> = Option<
+  Flags,
+  undefined,
+  Default,
+  Value
+>;
+
+/** Declares the options that say how to reach a cluster. They can also be set in the environment. */
+export function connecting(command: Command): Command<[], ConnectionFlags> {
+  const endpoints = `addresses of the members: host:port,host:port,...; by default those of "quorate start", ${DEFAULT_ENDPOINTS.join(",")}`;
+  const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
+  return command
+    .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
+    .addOption(
+      new Option("--tls-cert <FILE>", "for TLS: certificate of this client, as PEM").env(
+        "QUORATE_TLS_CERT",
+      ),
+    )
+    .addOption(new Option("--tls-key <FILE>", "for TLS: its key, as PEM").env("QUORATE_TLS_KEY"))
+    .addOption(new Option("--tls-ca <FILE>", ca).env("QUORATE_TLS_CA"));
 }
 
-/** Returns the only operand of a command that writes or reads a file. */
-export function fileFrom(command: string, operands: readonly string[]): string {
-  const [path] = operands;
-  if (path !== undefined && path !== "" && operands.length === 1) return path;
-  throw new UsageError(`${command} takes one FILE, got ${operands.length} arguments`);
+/** Declares the options of a command that calls a cluster and prints the result. */
+export function asClient(command: Command, otherTimeout = ""): Command<[], ClientFlags> {
+  return connecting(command).addOption(timeoutOption(otherTimeout)).option("--json", "print JSON");
 }
 
-/** Parses an integer within bounds. Returns `undefined` if the option is missing. */
-export function integer(
-  option: string,
-  text: string | undefined,
-  { min, max }: { readonly min: number; readonly max: number },
-): number | undefined {
-  if (text === undefined) return undefined;
-  const value = Number(text);
-  if (/^\d+$/.test(text) && value >= min && value <= max) return value;
-  throw new UsageError(
-    `--${option} must be an integer from ${min} to ${max}, got ${JSON.stringify(text)}`,
-  );
+/** `other` continues the sentence about the default. */
+export function timeoutOption(other = ""): Parsed<"--timeout <MS>", number> {
+  const text = `maximum duration of the command in milliseconds (default: ${DEFAULT_TIMEOUT_MS}${other})`;
+  return integerOption("--timeout <MS>", text, DURATION);
+}
+
+export function clusterIdOption(): Parsed<"--cluster-id <ID>", string, string> {
+  const text = "name of the cluster; members with another one are refused";
+  return textOption("--cluster-id <ID>", text).default<string>(DEFAULT_CLUSTER_ID);
+}
+
+/** Returns an option for an integer within bounds. */
+export function integerOption<Flags extends string>(
+  flags: Flags,
+  description: string,
+  { min, max = Number.MAX_SAFE_INTEGER }: { readonly min: number; readonly max?: number },
+): Parsed<Flags, number> {
+  const option = new Option(flags, description);
+  return option.argParser((text) => {
+    const value = Number(text);
+    if (/^\d+$/.test(text) && value >= min && value <= max) return value;
+    throw new UsageError(
+      `${option.long} must be an integer from ${min} to ${max}, got ${JSON.stringify(text)}`,
+    );
+  });
+}
+
+/** Returns an option for a name or a path. Without the check, `--data $UNSET --insecure` would create the folder "--insecure". */
+export function textOption<Flags extends string>(
+  flags: Flags,
+  description: string,
+): Parsed<Flags, string> {
+  const option = new Option(flags, description);
+  return option.argParser((text) => {
+    if (text !== "" && !text.startsWith("--")) return text;
+    throw new UsageError(`${option.long} needs a value, got ${JSON.stringify(text)}`);
+  });
+}
+
+/** Checks the operand of a command that writes or reads a file. */
+export function fileFrom(path: string): string {
+  if (path !== "") return path;
+  throw new UsageError("FILE must not be empty");
 }
 
 /** Parses the members in `id=host:port,...`. `RaftNode.start` checks that they are different. */
@@ -91,37 +129,25 @@ export function addresses(option: string, text: string): readonly string[] {
 }
 
 /** Splits a list at its commas and removes spaces around them. */
-function itemsOf(text: string): readonly string[] {
+export function itemsOf(text: string): readonly string[] {
   return text.split(",").map((item) => item.trim());
 }
 
-/**
- * Returns how to connect to the members. Options that all commands for a cluster have in common can be set in the environment.
- * `KvClient.connect` checks the endpoints.
- */
-export function clientOptions(values: ValuesOf<typeof CLIENT_OPTIONS>): {
-  readonly endpoints: readonly string[];
-  readonly timeoutMs: number;
-  readonly tls: TlsOptions | undefined;
-} {
-  const { env } = process;
-  const endpoints = values.endpoints ?? env["QUORATE_ENDPOINTS"];
+export function clientSettings(flags: ClientFlags): ClientSettings {
+  const { endpoints, timeout = DEFAULT_TIMEOUT_MS } = flags;
   return {
     endpoints: endpoints === undefined ? DEFAULT_ENDPOINTS : itemsOf(endpoints),
-    timeoutMs: integer("timeout", values.timeout, { min: 1, max: 86_400_000 }) ?? 5000,
-    tls: tlsFrom({
-      "tls-cert": values["tls-cert"] ?? env["QUORATE_TLS_CERT"],
-      "tls-key": values["tls-key"] ?? env["QUORATE_TLS_KEY"],
-      "tls-ca": values["tls-ca"] ?? env["QUORATE_TLS_CA"],
-    }),
+    timeoutMs: timeout,
+    tls: tlsFrom(flags),
   };
 }
 
 /** Reads the three TLS files, or none. */
-export function tlsFrom(values: {
-  readonly [Name in keyof typeof TLS_OPTIONS]?: string | undefined;
-}): TlsOptions | undefined {
-  const { "tls-cert": cert, "tls-key": key, "tls-ca": ca } = values;
+export function tlsFrom({
+  tlsCert: cert,
+  tlsKey: key,
+  tlsCa: ca,
+}: TlsFlags): TlsOptions | undefined {
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     throw new UsageError("TLS needs all of --tls-cert, --tls-key and --tls-ca");
@@ -134,7 +160,7 @@ export function tlsFrom(values: {
 }
 
 /** Reads a file and checks its content, because errors of `node:tls` do not name the option. */
-function pemFrom(option: keyof typeof TLS_OPTIONS, path: string): Buffer {
+function pemFrom(option: "tls-cert" | "tls-key" | "tls-ca", path: string): Buffer {
   try {
     const pem = readFileSync(path);
     // `node:tls` accepts any bytes as `ca` and then trusts no peer, but it checks the bytes of a `cert`.

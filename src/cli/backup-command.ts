@@ -1,5 +1,6 @@
 /** `quorate backup` writes the state of a cluster to a file, and `quorate restore` creates a new cluster from it. */
 
+import type { Command } from "commander";
 import { receiveBackup } from "../client/backup-receiver.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
@@ -13,30 +14,55 @@ import { identifier, throwIfInvalid } from "../util/check-options.ts";
 import { systemRandom } from "../util/random.ts";
 import {
   addresses,
-  CLIENT_OPTIONS,
-  clientOptions,
+  asClient,
+  clientSettings,
+  clusterIdOption,
+  DEFAULT_CLUSTER_ID,
   fileFrom,
-  parse,
-  required,
+  textOption,
 } from "./arguments.ts";
+import type { ClientFlags } from "./arguments.ts";
 import { assertAbsent, readBackup, writeBackup } from "./backup-file.ts";
 import { finishReplacement, hasData, replaceData } from "./data-folder.ts";
-import { describeFailure } from "./failures.ts";
+import { describeFailure, Exit } from "./failures.ts";
 import { abortOn } from "./signals.ts";
 import { print } from "./terminal.ts";
 
-/** The default of `quorate node`. Another value must be given there, too. */
-const DEFAULT_CLUSTER_ID = "quorate";
+export function backup(command: Command): void {
+  asClient(command)
+    .description(
+      `Writes the state of a running cluster to a file: every write that was acknowledged before, and none of them in part. The
+cluster continues to work. The file gets its name when it is complete. The timeout applies to each part of the state, not to
+the whole command.`,
+    )
+    .argument("<FILE>", "file to write", fileFrom)
+    .option("--force", "replace the file if it exists")
+    .action(save);
+}
 
-export async function backup(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: { ...CLIENT_OPTIONS, force: { type: "boolean", default: false } },
-    allowPositionals: true,
-  });
-  const path = fileFrom("backup", positionals);
-  const { endpoints, timeoutMs, tls } = clientOptions(values);
-  const { force } = values;
+export function restore(command: Command): void {
+  command
+    .description(
+      `Creates a new cluster from a backup. It has one member, whose data is written to DIR. The backup is checked first: if it is
+incomplete or damaged, nothing is written. The members and the clients of the old cluster cannot use the new one by mistake.`,
+    )
+    .usage("<FILE> --id <ID> --address <HOST:PORT> --data <DIR> [options]")
+    .argument("<FILE>", "the backup", fileFrom)
+    .addOption(textOption("--id <ID>", "id of the member").makeOptionMandatory())
+    .requiredOption("--address <HOST:PORT>", "address at which members and clients reach it")
+    .addOption(
+      textOption(
+        "--data <DIR>",
+        "folder for its data; it must not contain data yet",
+      ).makeOptionMandatory(),
+    )
+    .addOption(clusterIdOption())
+    .action(load);
+}
+
+async function save(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
+  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const { force = false } = flags;
   if (!force) await assertAbsent(path);
   const link = new TcpClientLink({ tls });
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
@@ -47,14 +73,12 @@ export async function backup(args: readonly string[]): Promise<number> {
     const createdAt = Date.now();
     const bytes = await writeBackup(path, { ...captured, createdAt }, { force });
     const { index, stateMachine } = captured;
-    if (values.json === true)
-      print(JSON.stringify({ file: path, stateMachine, index, createdAt, bytes }));
+    if (flags.json) print(JSON.stringify({ file: path, stateMachine, index, createdAt, bytes }));
     else print(`Wrote the state at log index ${index} to ${path} (${bytes} bytes).`);
-    return 0;
   } catch (error) {
     if (!stop.aborted) throw error;
     process.stderr.write("The backup was interrupted.\n");
-    return 1;
+    throw new Exit(1);
   } finally {
     await link.close();
   }
@@ -79,23 +103,13 @@ async function captureAt(
   throw new RaftError(failures[0]?.code ?? "RAFT_CONNECTION_LOST", text);
 }
 
-export async function restore(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: {
-      id: { type: "string" },
-      address: { type: "string" },
-      data: { type: "string" },
-      "cluster-id": { type: "string", default: DEFAULT_CLUSTER_ID },
-    },
-    allowPositionals: true,
-  });
-  const path = fileFrom("restore", positionals);
-  const name = required("id", values.id);
+async function load(
+  path: string,
+  flags: Readonly<Record<"id" | "address" | "data" | "clusterId", string>>,
+): Promise<void> {
+  const { id: name, data: folder, clusterId } = flags;
   throwIfInvalid(identifier("--id", name));
-  const [address = ""] = addresses("address", required("address", values.address));
-  const folder = required("data", values.data);
-  const { "cluster-id": clusterId } = values;
+  const [address = ""] = addresses("address", flags.address);
 
   const { createdAt, ...captured } = await readBackup(path);
   if (!(await finishReplacement(folder))) {
@@ -126,7 +140,7 @@ The data belongs to the state machine "${captured.stateMachine}", so only your o
   1. Start it with the id ${name}, the address ${address} and fileStorage(${JSON.stringify(folder)}).
   2. Start new members with empty folders and the option join: ["${address}"].
   3. Add them: quorate members add ID=HOST:PORT ... --endpoints ${address}`);
-    return 0;
+    return;
   }
   const options = clusterId === DEFAULT_CLUSTER_ID ? "" : ` --cluster-id ${clusterId}`;
   print(`${restored}
@@ -136,5 +150,4 @@ Next steps:
   2. Start new members:  quorate node --id ID --join ${address} --address HOST:PORT --data DIR${options}
   3. Add them:           quorate members add ID=HOST:PORT ... --endpoints ${address}
 Steps 1 and 2 also need the options for TLS, or --insecure, as before.`);
-  return 0;
 }

@@ -1,33 +1,35 @@
 /** `quorate dashboard`: shows a running cluster in the browser. */
 
 import { once } from "node:events";
+import type { Command } from "commander";
 import { Dashboard } from "../dashboard/server.ts";
-import { CLIENT_OPTIONS, clientOptions, integer, parse } from "./arguments.ts";
+import { clientSettings, connecting, integerOption } from "./arguments.ts";
 import { abortOn } from "./signals.ts";
 import { print } from "./terminal.ts";
 
-const { json: _json, timeout: _timeout, ...OPTIONS } = CLIENT_OPTIONS;
+export function dashboard(command: Command): void {
+  connecting(command)
+    .description(
+      `Prints a link to a page that shows a running cluster: its members and their last minutes, its load, keys, locks and
+queues. Only this machine can open the page, and only with this link. Ctrl-C ends it.`,
+    )
+    .option("--allow-changes", "allow the page to change keys")
+    .addOption(
+      integerOption("--port <PORT>", "port of the page (default: a free one)", {
+        min: 1,
+        max: 65_535,
+      }),
+    )
+    .action(async ({ allowChanges: allowsChanges = false, port = 0, ...flags }) => {
+      const { endpoints, tls } = clientSettings(flags);
+      await serve(await Dashboard.start({ endpoints, tls, allowsChanges, port }));
+    });
+}
 
 /** Serves the page until a signal arrives. */
-export async function dashboard(args: readonly string[]): Promise<number> {
-  const { values } = parse({
-    args: [...args],
-    options: {
-      ...OPTIONS,
-      "allow-changes": { type: "boolean", default: false },
-      port: { type: "string" },
-    },
-  });
-  const { endpoints, tls } = clientOptions(values);
-  const page = await Dashboard.start({
-    endpoints,
-    tls,
-    allowsChanges: values["allow-changes"],
-    port: integer("port", values.port, { min: 1, max: 65_535 }) ?? 0,
-  });
+async function serve(page: Dashboard): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
   print(`Open this link on this machine. It contains a secret token:\n\n  ${page.url}\n`);
   if (!stop.aborted) await once(stop, "abort");
   await page.close();
-  return 0;
 }

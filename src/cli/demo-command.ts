@@ -5,10 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
+import type { Command } from "commander";
 import { RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
-import { integer, parse } from "./arguments.ts";
+import { integerOption } from "./arguments.ts";
 import { CounterLoad } from "./counter-load.ts";
+import { Exit } from "./failures.ts";
 import { LocalCluster } from "./local-cluster.ts";
 import { abortOn } from "./signals.ts";
 import { print } from "./terminal.ts";
@@ -16,12 +18,20 @@ import { print } from "./terminal.ts";
 /** Maximum duration of each step. Steps take about a second, but a busy machine needs longer. */
 const PATIENCE_MS = 30_000;
 
-export async function demo(args: readonly string[]): Promise<number> {
-  const { values } = parse({
-    args: [...args],
-    options: { seconds: { type: "string" } },
-  });
-  const seconds = integer("seconds", values.seconds, { min: 1, max: 3600 }) ?? 3;
+export function demo(command: Command): void {
+  const duration =
+    "duration of each of the three phases: before the kill, after it, and after the restart";
+  command
+    .description(
+      `Starts three members in a temporary folder and writes to them continuously. Then it kills the leader with SIGKILL,
+restarts it, and checks that every member has applied every acknowledged write exactly once. The exit code is 1 if
+one has not.`,
+    )
+    .addOption(integerOption("--seconds <S>", duration, { min: 1, max: 3600 }).default(3))
+    .action(({ seconds }) => inTemporaryCluster(seconds));
+}
+
+async function inTemporaryCluster(seconds: number): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
   const folder = await mkdtemp(join(tmpdir(), "quorate-demo-"));
   let cluster: LocalCluster | undefined;
@@ -30,11 +40,10 @@ export async function demo(args: readonly string[]): Promise<number> {
     const at = cluster.endpoints.join(", ");
     print(`Started three members at ${at}. Their data is in ${folder}`);
     await perform(cluster, seconds * 1000, stop);
-    return 0;
   } catch (error) {
     if (!stop.aborted) throw error;
     process.stderr.write("The demo was interrupted.\n");
-    return 1;
+    throw new Exit(1);
   } finally {
     await cluster?.stop();
     await rm(folder, { recursive: true, force: true });

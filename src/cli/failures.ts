@@ -2,10 +2,27 @@
 
 import { isRaftError, messageOf } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
-import { print } from "./terminal.ts";
 
 /** Invalid arguments. The message names the option and its value. */
-export class UsageError extends Error {}
+export class UsageError extends Error {
+  /** The command whose help page explains the arguments, for example "kv put". */
+  readonly command: string | undefined;
+
+  constructor(message: string, command?: string) {
+    super(message);
+    this.command = command;
+  }
+}
+
+/** Ends a command that has printed everything. Actions of commander cannot return an exit code. */
+export class Exit extends Error {
+  readonly code: number;
+
+  constructor(code: number) {
+    super(`exit code ${code}`);
+    this.code = code;
+  }
+}
 
 /** Returns one line that begins with the error code, if there is one. Unexpected errors include a stack trace. */
 export function describeFailure(error: unknown): string {
@@ -18,18 +35,6 @@ export function describeFailure(error: unknown): string {
 export function withCause({ message, cause }: RaftError): string {
   const reason = cause === undefined ? "" : messageOf(cause);
   return reason === "" || message.includes(reason) ? message : `${message}: ${reason}`;
-}
-
-/**
- * Prints the error of a call to the cluster, as JSON or as text with a remark after it. Returns the exit code. Throws the error if it
- * is not a `RaftError`.
- */
-export function reportFailedCall(error: unknown, isJson: boolean, remark = ""): number {
-  if (!isRaftError(error)) throw error;
-  const { code, outcome } = error;
-  if (isJson) print(JSON.stringify({ error: { code, message: withCause(error), outcome } }));
-  else process.stderr.write(`${describeFailure(error)}\n${remark}`);
-  return exitCodeOf(error);
 }
 
 /**

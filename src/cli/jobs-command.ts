@@ -1,5 +1,6 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
+import type { Command } from "commander";
 import type { Calls } from "../client/calls.ts";
 import type { KvCommand, KvResult } from "../kv/protocol/commands.ts";
 import {
@@ -11,84 +12,64 @@ import {
 import { MAX_DEAD_LETTERS } from "../kv/machine/jobs/pace.ts";
 import type { JobList, JobStatus, QueueStatus } from "../kv/protocol/jobs.ts";
 import { proposeCommand, storeCalls } from "../kv/client/calls.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
-import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
-import { reportFailedCall, UsageError } from "./failures.ts";
-import { durationOf, print, tableWithHeadings } from "./terminal.ts";
+import { asClient } from "./arguments.ts";
+import { call } from "./call.ts";
+import type { Answer } from "./call.ts";
+import { durationOf, tableWithHeadings } from "./terminal.ts";
 
 /** The output of a command. */
-interface Output {
-  readonly text: string;
-  readonly json: unknown;
+interface Output extends Answer {
   /** Whether nothing was found, perhaps because the queue does not exist. */
   readonly isEmpty?: boolean;
-  /** Whether the exit code is 1, because there is no such job. */
-  readonly isMissing?: boolean;
-}
-
-interface Action {
-  /** Names of its operands. One in brackets is optional. */
-  readonly operands: string;
-  run(calls: Calls, queue: string, id: string | undefined, sagas: boolean): Promise<Output>;
 }
 
 /** Maximum number of queues that an error message names. */
 const MAX_NAMES = 20;
 
-const ACTIONS: Readonly<Record<string, Action>> = {
-  list: { operands: "[QUEUE]", run: list },
-  dead: { operands: "QUEUE", run: dead },
-  redrive: { operands: "QUEUE [ID]", run: redrive },
-  delete: { operands: "QUEUE ID", run: remove },
-  "delete-dead": { operands: "QUEUE", run: removeDead },
-  pause: { operands: "QUEUE", run: (calls, queue) => pause(calls, queue, true) },
-  resume: { operands: "QUEUE", run: (calls, queue) => pause(calls, queue, false) },
-};
+export function jobs(command: Command): void {
+  const parent = asClient(command)
+    .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues.
 
-/** Resolves with 0, or with 1 if the queue or the job does not exist. */
-export async function jobs(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: { ...CLIENT_OPTIONS, sagas: { type: "boolean" } },
-    allowPositionals: true,
-  });
-  const isJson = values.json === true;
-  const [name, ...operands] = positionals;
-  const action = actionFrom(name, operands);
-  const { sagas = false } = values;
-  if (sagas && name !== "delete-dead") throw new UsageError(`jobs ${name} does not take --sagas`);
-  const { tls, ...options } = clientOptions(values);
-  const calls = storeCalls({ ...options, link: new TcpClientLink({ tls }) });
-  try {
-    const [queue = "", id] = operands;
-    const output = await action.run(calls, queue, id, sagas);
-    const { text, json, isEmpty = false, isMissing = false } = output;
-    const absence = isEmpty ? await absenceOf(calls, queue) : undefined;
-    const hasFailed = isMissing || absence !== undefined;
-    if (isJson) print(JSON.stringify(json));
-    else if (!hasFailed) print(text);
-    if (hasFailed) process.stderr.write(`${absence ?? text}\n`);
-    return hasFailed ? 1 : 0;
-  } catch (error) {
-    return reportFailedCall(error, isJson);
-  } finally {
-    await calls.close();
-  }
-}
-
-function actionFrom(name: string | undefined, operands: readonly string[]): Action {
-  const names = Object.keys(ACTIONS).join(", ");
-  if (name === undefined) throw new UsageError(`jobs needs an action: ${names}`);
-  const action = Object.hasOwn(ACTIONS, name) ? ACTIONS[name] : undefined;
-  if (action === undefined)
-    throw new UsageError(
-      `unknown action ${JSON.stringify(name)}: the actions of jobs are ${names}`,
-    );
-  const expected = action.operands.split(" ");
-  const required = expected.filter((operand) => !operand.startsWith("["));
-  if (operands.length >= required.length && operands.length <= expected.length) return action;
-  const got = operands.length === 1 ? "1 argument" : `${operands.length} arguments`;
-  throw new UsageError(`jobs ${name} takes ${action.operands}, got ${got}`);
+The exit code is 1 if the queue does not exist, or has no job or dead letter with this ID.`);
+  const run = (queue: string, work: (calls: Calls) => Promise<Output>): Promise<void> =>
+    call(parent.opts(), storeCalls, async (calls) => {
+      const { isEmpty = false, ...output } = await work(calls);
+      const problem = (isEmpty ? await absenceOf(calls, queue) : undefined) ?? output.problem;
+      // The JSON does not show whether the queue or only the job is missing.
+      if (parent.opts().json && problem !== undefined) process.stderr.write(`${problem}\n`);
+      return { ...output, problem };
+    });
+  parent
+    .command("list [QUEUE]")
+    .description(
+      "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed or running",
+    )
+    .action((queue = "") => run(queue, (calls) => list(calls, queue)));
+  parent
+    .command("dead <QUEUE>")
+    .description("list the dead letters of a queue: jobs that have failed for the last time")
+    .action((queue) => run(queue, (calls) => dead(calls, queue)));
+  parent
+    .command("redrive <QUEUE> [ID]")
+    .description("run all dead letters again, or the one with this id")
+    .action((queue, id) => run(queue, (calls) => redrive(calls, queue, id)));
+  parent
+    .command("delete <QUEUE> <ID>")
+    .description("delete a job or a dead letter; if the job is running, its result has no effect")
+    .action((queue, id) => run(queue, (calls) => remove(calls, queue, id)));
+  parent
+    .command("delete-dead <QUEUE>")
+    .description("delete all dead letters, except those of sagas with steps that were not undone")
+    .option("--sagas", "delete these, too")
+    .action((queue, { sagas = false }) => run(queue, (calls) => removeDead(calls, queue, sagas)));
+  parent
+    .command("pause <QUEUE>")
+    .description('start no more jobs until "quorate jobs resume QUEUE"')
+    .action((queue) => run(queue, (calls) => pause(calls, queue, true)));
+  parent
+    .command("resume <QUEUE>")
+    .description("start jobs again")
+    .action((queue) => run(queue, (calls) => pause(calls, queue, false)));
 }
 
 async function list(calls: Calls, queue: string): Promise<Output> {
@@ -181,23 +162,18 @@ async function redrive(calls: Calls, queue: string, id: string | undefined): Pro
   if (id === undefined || count > 0) return { text, json, isEmpty };
   const name = JSON.stringify(id);
   const missing = `there is no dead letter ${name}, or a newer job has this id`;
-  return { text: missing, json, isEmpty, isMissing: true };
+  return { problem: missing, json, isEmpty };
 }
 
-async function remove(calls: Calls, queue: string, id: string = ""): Promise<Output> {
+async function remove(calls: Calls, queue: string, id: string): Promise<Output> {
   const { status } = await propose(calls, { type: "delete-job", queue, id });
   const isMissing = status === "not-found";
   const job = `the job ${JSON.stringify(id)}`;
-  const text = isMissing ? `${job} does not exist` : `Deleted ${job}.`;
-  return { text, json: { deleted: !isMissing }, isEmpty: isMissing, isMissing };
+  const problem = isMissing ? `${job} does not exist` : undefined;
+  return { text: `Deleted ${job}.`, problem, json: { deleted: !isMissing }, isEmpty: isMissing };
 }
 
-async function removeDead(
-  calls: Calls,
-  queue: string,
-  _: string | undefined,
-  sagas: boolean,
-): Promise<Output> {
+async function removeDead(calls: Calls, queue: string, sagas: boolean): Promise<Output> {
   const { deleted, kept } = await deleteDeadLetters(calls, queue, sagas);
   const text = `Deleted ${lettersOf(deleted)} of the queue ${JSON.stringify(queue)}.`;
   const reason = `Not deleted: ${lettersOf(kept)} of sagas, because some of their steps were not undone.`;

@@ -1,141 +1,114 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
-import { isRaftError } from "../errors.ts";
+import type { Command } from "commander";
 import type { KvValue } from "../kv/protocol/values.ts";
 import { MAX_KEY_TTL_MS } from "../kv/protocol/keys.ts";
 import type { Expectation } from "../kv/protocol/keys.ts";
 import { KvClient } from "../kv/client/client.ts";
 import type { KvWrite, PutOptions } from "../kv/client/keys.ts";
 import type { VersionedValue } from "../kv/protocol/results.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { KvEvent } from "../kv/client/watch.ts";
-import { CLIENT_OPTIONS, clientOptions, integer, parse } from "./arguments.ts";
-import { reportFailedCall, UsageError } from "./failures.ts";
+import { asClient, integerOption } from "./arguments.ts";
+import { call } from "./call.ts";
+import type { Answer } from "./call.ts";
+import { UsageError } from "./failures.ts";
 import { abortOn } from "./signals.ts";
 import { print } from "./terminal.ts";
 
-const OPTIONS = {
-  ...CLIENT_OPTIONS,
-  delete: { type: "boolean" },
-  expect: { type: "string" },
-  "expect-absent": { type: "boolean" },
-  "expect-index": { type: "string" },
-  number: { type: "boolean" },
-  ttl: { type: "string" },
-  limit: { type: "string" },
-  reverse: { type: "boolean" },
-  local: { type: "boolean" },
-  after: { type: "string" },
-} as const;
-
-type Options = ReturnType<typeof parseOptions>["values"];
-
-/** Result of a call, as text, as JSON and as an exit code. */
-interface Answer {
-  /** `undefined` prints nothing. The same applies to `json`. */
-  readonly text: string | undefined;
-  readonly json: unknown;
-  readonly exitCode: number;
+/** Options of the actions that write a value. */
+interface WriteFlags {
+  readonly number?: true;
+  readonly ttl?: number;
+  readonly delete?: true;
+  readonly expect?: string;
+  readonly expectAbsent?: true;
+  readonly expectIndex?: number;
 }
 
-interface Action {
-  /** Names of its operands. Those in brackets are optional. */
-  readonly operands: string;
-  /** Options in addition to those that all clients have. */
-  readonly options: readonly (keyof typeof OPTIONS)[];
-  run(client: KvClient, operands: readonly string[], options: Options): Promise<Answer>;
-}
+const LOCAL = "read what the responding member has applied, which may be out of date";
+const NUMBER = "the value is a number";
+const TTL = "the key expires after this time in milliseconds; without it, the key is permanent";
 
-const ACTIONS: Readonly<Record<string, Action>> = {
-  get: { operands: "KEY", options: ["local"], run: get },
-  put: { operands: "KEY VALUE", options: ["number", "ttl"], run: put },
-  delete: { operands: "KEY", options: [], run: remove },
-  cas: {
-    operands: "KEY VALUE",
-    options: ["delete", "expect", "expect-absent", "expect-index", "number", "ttl"],
-    run: compareAndSet,
-  },
-  range: { operands: "[START [END]]", options: ["limit", "reverse", "local"], run: range },
-  watch: { operands: "[PREFIX]", options: ["after"], run: watch },
-};
+export function kv(command: Command): void {
+  const parent = asClient(command).description(`Reads and writes keys.
 
-export async function kv(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parseOptions(args);
-  const [name, ...operands] = positionals;
-  const action = actionFrom(name, operands, values);
-  const { tls, ...options } = clientOptions(values);
-  const client = KvClient.connect({ ...options, link: new TcpClientLink({ tls }) });
-  try {
-    const { text, json, exitCode } = await action.run(client, operands, values);
-    if (json === undefined) return exitCode;
-    if (values.json === true) print(JSON.stringify(json));
-    else if (exitCode > 0) process.stderr.write(`${text}\n`);
-    else if (text !== undefined) print(text);
-    return exitCode;
-  } catch (error) {
-    const isUnknown = isRaftError(error) && error.outcome === "unknown";
-    return reportFailedCall(error, values.json === true, isUnknown ? UNKNOWN : "");
-  } finally {
-    await client.close();
-  }
-}
-
-const UNKNOWN =
-  "The outcome is unknown: the write may have been applied, or may still be applied later.\n";
-
-function parseOptions(args: readonly string[]) {
-  return parse({ args: [...args], options: OPTIONS, allowPositionals: true });
-}
-
-/** Returns the action, and checks the number of its operands and the names of its options. */
-function actionFrom(
-  name: string | undefined,
-  operands: readonly string[],
-  values: Options,
-): Action {
-  const names = Object.keys(ACTIONS).join(", ");
-  if (name === undefined) throw new UsageError(`kv needs an action: ${names}`);
-  const action = Object.hasOwn(ACTIONS, name) ? ACTIONS[name] : undefined;
-  if (action === undefined) {
-    throw new UsageError(`unknown action ${JSON.stringify(name)}: the actions of kv are ${names}`);
-  }
-  const known: readonly string[] = [...Object.keys(CLIENT_OPTIONS), ...action.options];
-  const foreign = Object.keys(values).find((option) => !known.includes(option));
-  if (foreign !== undefined) throw new UsageError(`kv ${name} does not take --${foreign}`);
-  const expected = values.delete === true ? "KEY" : action.operands;
-  const max = expected.split(" ").length;
-  const min = expected.startsWith("[") ? 0 : max;
-  if (operands.length >= min && operands.length <= max) return action;
-  const got = operands.length === 1 ? "1 argument" : `${operands.length} arguments`;
-  throw new UsageError(`kv ${name} takes ${expected}, got ${got}`);
+A write is applied at most once, even if it is sent several times because a connection is lost. If the command cannot
+find out whether the write was applied, it says so. Put a key or a value that begins with a dash after --.`);
+  const run = (work: (client: KvClient) => Promise<Answer | undefined>): Promise<void> =>
+    call(parent.opts(), (options) => KvClient.connect(options), work);
+  const ttl = integerOption("--ttl <MS>", TTL, { min: 1, max: MAX_KEY_TTL_MS });
+  parent
+    .command("get <KEY>")
+    .description("print the value; exit code 1 if the key does not exist")
+    .option("--local", LOCAL)
+    .action((key, { local }) => run((client) => get(client, key, local)));
+  parent
+    .command("put <KEY> <VALUE>")
+    .description("set the value")
+    .option("--number", NUMBER)
+    .addOption(ttl)
+    .action((key, text, flags) =>
+      run(async (client) =>
+        written(key, await client.put(key, valueFrom(text, flags), putOptions(flags))),
+      ),
+    );
+  parent
+    .command("delete <KEY>")
+    .description("remove the key")
+    .action((key) => run((client) => remove(client, key)));
+  parent
+    .command("cas <KEY> [VALUE]")
+    .description("set the value if one of the --expect options holds, otherwise exit code 1")
+    .option("--expect <VALUE>", "the key must have this value")
+    .option("--expect-absent", "the key must not exist")
+    .addOption(
+      integerOption("--expect-index <N>", "the last write of the key must have this log index", {
+        min: 1,
+      }),
+    )
+    .option("--delete", "remove the key instead of setting a VALUE")
+    .option("--number", NUMBER)
+    .addOption(ttl)
+    .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
+  parent
+    .command("range [START] [END]")
+    .description("print the keys from START to END, without END itself, and their values")
+    .addOption(
+      integerOption("--limit <N>", "maximum number of keys, up to 1000 (default: 100)", {
+        min: 1,
+        max: 1000,
+      }),
+    )
+    .option("--reverse", "print the keys in descending order")
+    .option("--local", LOCAL)
+    .action((start, end, { local, ...rest }) =>
+      run((client) => range(client, { start, end, ...rest }, local)),
+    );
+  const after = "print only the changes after this log index, if a member still has them";
+  parent
+    .command("watch [PREFIX]")
+    .description(
+      "print the keys that begin with PREFIX, and then every change until Ctrl-C: its log index, its type, the key and the value",
+    )
+    .addOption(integerOption("--after <INDEX>", after, { min: 0 }))
+    .action((prefix, flags) =>
+      run((client) => watch(client, prefix, flags.after, parent.opts().json)),
+    );
 }
 
 /** Requests the previous value, because the user sees the result. */
 const PREVIOUS = { previous: true };
 
-async function get(
-  client: KvClient,
-  [key = ""]: readonly string[],
-  options: Options,
-): Promise<Answer> {
-  const { index, value, modifiedIndex = null } = await client.get(key, consistencyOf(options));
+async function get(client: KvClient, key: string, isLocal = false): Promise<Answer> {
+  const { index, value, modifiedIndex = null } = await client.get(key, consistencyOf(isLocal));
   if (value === undefined) {
-    const text = `the key ${JSON.stringify(key)} does not exist`;
-    return { text, json: { key, value: null, modifiedIndex, index }, exitCode: 1 };
+    const problem = `the key ${JSON.stringify(key)} does not exist`;
+    return { problem, json: { key, value: null, modifiedIndex, index } };
   }
-  const json = { key, value: jsonOf(value), modifiedIndex, index };
-  return { text: textOf(value), json, exitCode: 0 };
+  return { text: textOf(value), json: { key, value: jsonOf(value), modifiedIndex, index } };
 }
 
-async function put(
-  client: KvClient,
-  [key = "", value = ""]: readonly string[],
-  options: Options,
-): Promise<Answer> {
-  return written(key, await client.put(key, valueFrom(value, options), putOptions(options)));
-}
-
-async function remove(client: KvClient, [key = ""]: readonly string[]): Promise<Answer> {
+async function remove(client: KvClient, key: string): Promise<Answer> {
   const write = await client.delete(key, PREVIOUS);
   const answer = written(key, write);
   const wasThere = write.previous !== undefined;
@@ -144,49 +117,44 @@ async function remove(client: KvClient, [key = ""]: readonly string[]): Promise<
 
 async function compareAndSet(
   client: KvClient,
-  [key = "", text]: readonly string[],
-  options: Options,
+  key: string,
+  text: string | undefined,
+  flags: WriteFlags,
 ): Promise<Answer> {
-  const value = text === undefined ? undefined : valueFrom(text, options);
-  const expectation = expectationFrom(options);
-  return written(key, await client.compareAndSet(key, expectation, value, putOptions(options)));
+  if ((text === undefined) !== (flags.delete === true))
+    throw new UsageError("kv cas needs either a VALUE or --delete", "kv cas");
+  const value = text === undefined ? undefined : valueFrom(text, flags);
+  const expectation = expectationFrom(flags);
+  return written(key, await client.compareAndSet(key, expectation, value, putOptions(flags)));
 }
 
 async function range(
   client: KvClient,
-  [start, end]: readonly string[],
-  options: Options,
+  keys: Parameters<KvClient["range"]>[0],
+  isLocal = false,
 ): Promise<Answer> {
-  const limit = integer("limit", options.limit, { min: 1, max: 1000 });
-  const { index, entries, more } = await client.range(
-    { start, end, limit, reverse: options.reverse },
-    consistencyOf(options),
-  );
+  const { index, entries, more } = await client.range(keys, consistencyOf(isLocal));
   const lines = entries.map(({ key, value }) => `${key}\t${textOf(value)}`);
   if (more) lines.push("(more keys follow: raise --limit, or continue with another START)");
   const found = entries.map((entry) => ({ key: entry.key, ...versionedJson(entry) }));
-  return {
-    text: lines.length === 0 ? undefined : lines.join("\n"),
-    json: { entries: found, more, index },
-    exitCode: 0,
-  };
+  const text = lines.length === 0 ? undefined : lines.join("\n");
+  return { text, json: { entries: found, more, index } };
 }
 
 /** Prints events until Ctrl-C. */
 async function watch(
   client: KvClient,
-  [prefix = ""]: readonly string[],
-  options: Options,
-): Promise<Answer> {
-  const after = integer("after", options.after, { min: 0, max: Number.MAX_SAFE_INTEGER });
+  prefix = "",
+  after?: number,
+  isJson = false,
+): Promise<undefined> {
   // The watch itself waits without a word until a member answers.
   await client.waitForLeader();
   const signal = abortOn("SIGINT", "SIGTERM");
   for await (const event of client.watch({ prefix, after, signal })) {
-    const lines = options.json === true ? [JSON.stringify(eventJson(event))] : linesOf(event);
+    const lines = isJson ? [JSON.stringify(eventJson(event))] : linesOf(event);
     for (const line of lines) print(line);
   }
-  return { text: undefined, json: undefined, exitCode: 0 };
 }
 
 function eventJson({ changes, ...event }: KvEvent): object {
@@ -206,41 +174,35 @@ function linesOf({ type, index, changes }: KvEvent): readonly string[] {
 
 function written(key: string, { index, status, previous }: KvWrite): Answer {
   const json = { key, status, index, previous: versionedJson(previous) };
-  if (status === "ok") return { text: `ok, at log index ${index}`, json, exitCode: 0 };
+  if (status === "ok") return { text: `ok, at log index ${index}`, json };
   const found =
     previous === undefined
       ? "it does not exist"
       : `its value is ${textOf(previous.value)}, written at log index ${previous.index}`;
-  return {
-    text: `${status}: the key ${JSON.stringify(key)} was not changed; ${found}`,
-    json,
-    exitCode: 1,
-  };
+  return { problem: `${status}: the key ${JSON.stringify(key)} was not changed; ${found}`, json };
 }
 
-function putOptions({ ttl }: Options): PutOptions {
-  return { ...PREVIOUS, ttlMs: integer("ttl", ttl, { min: 1, max: MAX_KEY_TTL_MS }) };
+function putOptions({ ttl }: WriteFlags): PutOptions {
+  return { ...PREVIOUS, ttlMs: ttl };
 }
 
-function expectationFrom(options: Options): Expectation {
-  const index = integer("expect-index", options["expect-index"], {
-    min: 1,
-    max: Number.MAX_SAFE_INTEGER,
-  });
+function expectationFrom(options: WriteFlags): Expectation {
+  const index = options.expectIndex;
   const given: Expectation[] = [];
   if (options.expect !== undefined) {
     given.push({ type: "value", value: valueFrom(options.expect, options) });
   }
-  if (options["expect-absent"] === true) given.push({ type: "absent" });
+  if (options.expectAbsent) given.push({ type: "absent" });
   if (index !== undefined) given.push({ type: "index", index });
   const [expectation] = given;
   if (expectation !== undefined && given.length === 1) return expectation;
   throw new UsageError(
     `kv cas needs exactly one of --expect, --expect-absent and --expect-index, got ${given.length}`,
+    "kv cas",
   );
 }
 
-function valueFrom(text: string, options: Options): KvValue {
+function valueFrom(text: string, options: WriteFlags): KvValue {
   if (options.number !== true) return text;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value))
@@ -255,8 +217,8 @@ function valueFrom(text: string, options: Options): KvValue {
   return value;
 }
 
-function consistencyOf(options: Options): { readonly consistency: "linearizable" | "local" } {
-  return { consistency: options.local === true ? "local" : "linearizable" };
+function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable" | "local" } {
+  return { consistency: isLocal ? "local" : "linearizable" };
 }
 
 function textOf(value: KvValue): string {

@@ -1,79 +1,66 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
+import type { Command } from "commander";
 import { CoordinationCalls } from "../kv/client/coordination-calls.ts";
 import type { LockEntry, LockList } from "../kv/protocol/locks.ts";
 import { storeCalls } from "../kv/client/calls.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
-import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
-import { reportFailedCall, UsageError } from "./failures.ts";
-import { durationOf, print, tableWithHeadings } from "./terminal.ts";
+import { asClient } from "./arguments.ts";
+import { call } from "./call.ts";
+import type { Answer } from "./call.ts";
+import { UsageError } from "./failures.ts";
+import { durationOf, tableWithHeadings } from "./terminal.ts";
 
 /** Number of entries that are requested at a time. */
 const PAGE = 1000;
 
-/** Resolves with 0, or with 1 if the lock to release is not held with this token. */
-export async function locks(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: CLIENT_OPTIONS,
-    allowPositionals: true,
-  });
-  const isJson = values.json === true;
-  const run = actionFrom(positionals);
-  const { tls, ...options } = clientOptions(values);
-  const calls = storeCalls({ ...options, link: new TcpClientLink({ tls }) });
-  try {
-    return await run(new CoordinationCalls(calls), isJson);
-  } catch (error) {
-    return reportFailedCall(error, isJson);
-  } finally {
-    await calls.close();
-  }
+export function locks(command: Command): void {
+  const parent = asClient(command);
+  const run = (work: (calls: CoordinationCalls) => Promise<Answer>): Promise<void> =>
+    call(parent.opts(), storeCalls, (calls) => work(new CoordinationCalls(calls)));
+  parent
+    .description(
+      `Lists the processes that hold locks and those that wait for them, in order. Semaphores are listed, too, and
+elections as "_election/NAME".`,
+    )
+    .argument("[NAME]", "list only this lock")
+    .action((name) => run((calls) => list(calls, name)));
+  parent
+    .command("release")
+    .summary("take a lock away from its holder")
+    .description(
+      `Takes a lock away from the process that holds it with this token. The exit code is 1 if no process does.
+
+The process also loses everything else that belongs to the lease of its client: other locks, elections and registered
+services. It notices this at the next renewal of its lease, after up to a third of the TTL. Until then, only the token
+protects what it uses.`,
+    )
+    .argument("<NAME>", "name of the lock")
+    .argument("<TOKEN>", "token of the holder", tokenFrom)
+    .argument(
+      "[PROCESS]",
+      "the holder as it is listed, such as 4711@host; processes that share a lock have the same token",
+    )
+    .action((name, token, owner) => run((calls) => release(calls, { name, token, owner })));
 }
 
-type Action = (calls: CoordinationCalls, isJson: boolean) => Promise<number>;
-
-function actionFrom(positionals: readonly string[]): Action {
-  const [name, ...operands] = positionals;
-  if (operands.length === 0) return (calls, isJson) => list(calls, name, isJson);
-  if (name !== "release")
-    throw new UsageError(
-      `locks takes [NAME] or release NAME TOKEN [PROCESS], got ${positionals.join(" ")}`,
-    );
-  const [lock = "", token = "", owner] = operands;
-  if (operands.length < 2 || operands.length > 3) {
-    const got = operands.length === 1 ? "1 argument" : `${operands.length} arguments`;
-    throw new UsageError(`locks release takes NAME TOKEN [PROCESS], got ${got}`);
-  }
-  if (!/^\d+$/.test(token))
-    throw new UsageError(`the token must be a whole number, got ${JSON.stringify(token)}`);
-  return (calls, isJson) => release(calls, { name: lock, token: Number(token), owner }, isJson);
+function tokenFrom(text: string): number {
+  if (/^\d+$/.test(text)) return Number(text);
+  throw new UsageError(`the token must be a whole number, got ${JSON.stringify(text)}`);
 }
 
-async function list(
-  calls: CoordinationCalls,
-  name: string | undefined,
-  isJson: boolean,
-): Promise<number> {
+async function list(calls: CoordinationCalls, name: string | undefined): Promise<Answer> {
   const { time, entries } = await entriesOf(calls, name);
   const durationMs = ({ since }: LockEntry): number => Math.max(0, time - since);
-  if (isJson) {
-    const all = entries.map((entry) => ({ ...jsonOf(entry), durationMs: durationMs(entry) }));
-    print(JSON.stringify(all));
-    return 0;
-  }
-  if (entries.length === 0) {
-    print(name === undefined ? "No lock is held." : `The lock ${JSON.stringify(name)} is free.`);
-    return 0;
-  }
+  const json = entries.map((entry) => ({ ...jsonOf(entry), durationMs: durationMs(entry) }));
+  const none =
+    name === undefined ? "No lock is held." : `The lock ${JSON.stringify(name)} is free.`;
   const rows = entries.map((entry) => {
     const { token, mode } = entry;
     const state = token === undefined ? "waiting" : "held";
     const duration = durationOf(durationMs(entry));
     return [entry.name, mode, `${state} for ${duration}`, String(token ?? "-"), processOf(entry)];
   });
-  print(tableWithHeadings(HEADINGS, rows));
-  return 0;
+  return { json, text: rows.length === 0 ? none : tableWithHeadings(HEADINGS, rows) };
 }
 
 const HEADINGS = ["LOCK", "MODE", "STATE", "TOKEN", "PROCESS"];
@@ -89,11 +76,7 @@ interface Holder {
  * Ends the lease of the holder. If only its lock was released, the client of the holder would never notice, because a client trusts its
  * lease.
  */
-async function release(
-  calls: CoordinationCalls,
-  { name, token, owner }: Holder,
-  isJson: boolean,
-): Promise<number> {
+async function release(calls: CoordinationCalls, { name, token, owner }: Holder): Promise<Answer> {
   const { entries } = await entriesOf(calls, name);
   const held = entries.filter(
     (entry) => entry.token === token && (owner === undefined || processOf(entry) === owner),
@@ -104,13 +87,10 @@ async function release(
     throw new UsageError(`several processes hold ${lock}: add ${[first, ...others].join(" or ")}`);
   await Promise.all([...new Set(held.map(({ lease }) => lease))].map((lease) => calls.end(lease)));
 
-  if (isJson) print(JSON.stringify({ released: held.map(jsonOf) }));
-  else if (first !== undefined) print(`Took ${lock} away from ${first}.`);
-  else
-    process.stderr.write(
-      `${owner === undefined ? "no process holds" : `${owner} does not hold`} ${lock}\n`,
-    );
-  return first === undefined ? 1 : 0;
+  const json = { released: held.map(jsonOf) };
+  if (first !== undefined) return { json, text: `Took ${lock} away from ${first}.` };
+  const subject = owner === undefined ? "no process holds" : `${owner} does not hold`;
+  return { json, problem: `${subject} ${lock}` };
 }
 
 /** Returns holders and waiting processes by the name of the lock, and in the order of their requests, so the holders come first. */

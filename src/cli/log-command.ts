@@ -1,40 +1,53 @@
 /** `quorate log`: shows the log of a stopped member, and checks it for damage. */
 
 import { styleText } from "node:util";
+import type { Command } from "commander";
 import { nameOf } from "../core/founding.ts";
 import type { RaftError } from "../errors.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
 import type { Damage } from "../storage/log/inspection.ts";
 import { readOnlyFolder } from "../storage/log/read-only-folder.ts";
-import { integer, parse } from "./arguments.ts";
+import { integerOption } from "./arguments.ts";
 import { assertNotHalfReplaced, hasData } from "./data-folder.ts";
-import { describeFailure, UsageError } from "./failures.ts";
+import { describeFailure, Exit, UsageError } from "./failures.ts";
 import { describeEntry, lineOf, namesIn } from "./log-entry.ts";
 import type { DescribedEntry } from "./log-entry.ts";
 import { print, table } from "./terminal.ts";
 
-const OPTIONS = {
-  from: { type: "string" },
-  limit: { type: "string" },
-  verify: { type: "boolean", default: false },
-  json: { type: "boolean", default: false },
-} as const;
+interface LogFlags {
+  readonly from?: number;
+  readonly limit: number;
+  readonly verify?: true;
+  readonly json?: true;
+}
 
-/** Number of entries that are printed by default. */
-const DEFAULT_LIMIT = 20;
+export function log(command: Command): void {
+  command
+    .description(
+      `Prints the term, the vote, the members, the snapshot and the last entries in the data folder of a stopped member. Commands
+of the key-value store are decoded. Nothing in the folder is changed. If the log is damaged, everything that is intact is printed,
+and the exit code is 1.`,
+    )
+    .argument("<DIR>", "data folder of the member")
+    .addOption(
+      integerOption(
+        "--from <INDEX>",
+        "first entry to print (default: so that the last entry is printed)",
+        { min: 1 },
+      ),
+    )
+    .addOption(
+      integerOption("--limit <N>", "maximum number of entries", { min: 1, max: 1e6 }).default(20),
+    )
+    .option(
+      "--verify",
+      "print no entries, but check all checksums of the log and the snapshot, and say what is damaged and what to do",
+    )
+    .option("--json", "print JSON, without shortening long commands")
+    .action(show);
+}
 
-/** Resolves with 0, or with 1 if the log is damaged. */
-export async function log(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: OPTIONS,
-    allowPositionals: true,
-  });
-  const [path, ...others] = positionals;
-  if (path === undefined || others.length > 0)
-    throw new UsageError(`log takes the data folder of one member, got ${positionals.length}`);
-  const from = integer("from", values.from, { min: 1, max: Number.MAX_SAFE_INTEGER });
-  const limit = integer("limit", values.limit, { min: 1, max: 1e6 }) ?? DEFAULT_LIMIT;
+async function show(path: string, { from, limit, ...flags }: LogFlags): Promise<void> {
   if (!hasData(path)) throw new UsageError(`${path} contains no data of a member`);
   assertNotHalfReplaced(path);
 
@@ -43,15 +56,15 @@ export async function log(args: readonly string[]): Promise<number> {
   try {
     const found = new LogInspection(folder);
     await found.read();
-    if (values.verify) return await verify(found, values.json);
+    if (flags.verify) return await verify(found, flags.json);
     const { lastIndex } = found.state;
     const entries = await found.entries(from ?? Math.max(1, lastIndex - limit + 1), limit);
     const described = entries.map((entry) => describeEntry(entry, found.header.stateMachine));
-    if (values.json) print(JSON.stringify({ ...summaryOf(found), entries: described }));
+    if (flags.json) print(JSON.stringify({ ...summaryOf(found), entries: described }));
     else print([...headOf(found), "", ...rowsOf(described)].join("\n"));
-    if (found.damage.length === 0) return 0;
+    if (found.damage.length === 0) return;
     process.stderr.write(`The log is damaged: quorate log ${path} --verify\n`);
-    return 1;
+    throw new Exit(1);
   } finally {
     await folder.close();
   }
@@ -98,7 +111,7 @@ function rowsOf(entries: readonly DescribedEntry[]): readonly string[] {
   return [styleText("bold", headings), ...lines];
 }
 
-async function verify(found: LogInspection, isJson: boolean): Promise<number> {
+async function verify(found: LogInspection, isJson = false): Promise<void> {
   const failure = await found.verify();
   const { damage, records, header } = found;
   const isIntact = damage.length === 0 && failure === undefined;
@@ -110,7 +123,7 @@ async function verify(found: LogInspection, isJson: boolean): Promise<number> {
     const parts = chunks === 1 ? "1 chunk" : `${chunks} chunks`;
     print(`All checksums are correct: ${records} records, ${parts} of the snapshot.`);
   } else print([...damage.map(placeOf), ...adviceFor(header.name, failure)].join("\n"));
-  return isIntact ? 0 : 1;
+  if (!isIntact) throw new Exit(1);
 }
 
 function placeOf({ file, position, text }: Damage): string {

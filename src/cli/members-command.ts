@@ -1,20 +1,20 @@
 /** `quorate members`: lists the members of a cluster and changes them. */
 
-import { styleText } from "node:util";
+import type { Command } from "commander";
 import { RaftClient } from "../client/client.ts";
 import type { RemoteStatus } from "../client/status.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../interfaces/members.ts";
-import { isRaftError } from "../errors.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
+import type { RaftError } from "../errors.ts";
 import { addressFrom } from "../util/address.ts";
 import { bestInformed, remarksOnSilent, remarksWithoutLeader } from "./absent-members.ts";
 import type { Ask } from "./absent-members.ts";
-import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
-import { reportFailedCall, UsageError } from "./failures.ts";
+import { asClient, clientSettings } from "./arguments.ts";
+import type { ClientFlags } from "./arguments.ts";
+import { call } from "./call.ts";
+import type { Answer } from "./call.ts";
+import { UsageError } from "./failures.ts";
 import { ask } from "./status-command.ts";
-import { durationOf, print, table } from "./terminal.ts";
-
-const OPTIONS = { ...CLIENT_OPTIONS, learner: { type: "boolean" } } as const;
+import { durationOf, tableWithHeadings } from "./terminal.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
 const CHANGE_TIMEOUT_MS = 60_000;
@@ -22,77 +22,69 @@ const CHANGE_TIMEOUT_MS = 60_000;
 /** Maximum time in milliseconds for each further question about a member that does not take part. */
 const QUESTION_MS = 2000;
 
-interface Action {
-  /** Names of its operands. */
-  readonly operands: string;
-  readonly min: number;
-  readonly max: number;
-  /** Changes the members and returns what has happened. */
-  run(client: RaftClient, operands: readonly string[], learner: boolean): Promise<Done>;
-}
-
 interface Done extends MembersChanged {
   readonly text: string;
 }
 
-const ACTIONS: Readonly<Record<string, Action>> = {
-  add: { operands: "NAME=HOST:PORT ...", min: 1, max: Infinity, run: add },
-  remove: { operands: "NAME ...", min: 1, max: Infinity, run: remove },
-  replace: { operands: "NAME [NAME=HOST:PORT]", min: 1, max: 2, run: replace },
-  cancel: { operands: "no arguments", min: 0, max: 0, run: cancel },
-};
+export function members(command: Command): void {
+  const parent = asClient(command, `, and ${CHANGE_TIMEOUT_MS} for a change`)
+    .description(
+      `Lists the members, and how far behind each one is, or changes them.
 
-/** Resolves with 0, or with 1 if there is no leader, or with 3 if a change goes on after the timeout. */
-export async function members(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: OPTIONS,
-    allowPositionals: true,
-  });
-  const [name, ...operands] = positionals;
-  const action = name === undefined ? undefined : actionFrom(name, operands);
-  if (values.learner === true && name !== "add")
-    throw new UsageError("only members add takes --learner");
-  const { tls, timeoutMs, endpoints } = clientOptions(values);
-  const isPatient = action !== undefined && values.timeout === undefined;
-  const client = RaftClient.connect({
-    endpoints,
-    timeoutMs: isPatient ? CHANGE_TIMEOUT_MS : timeoutMs,
-    link: new TcpClientLink({ tls }),
-  });
-  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), tls);
-  const isJson = values.json === true;
-  try {
-    if (action === undefined) return await list(client, endpoints, isJson, askAt);
-    const { index, text, members: now } = await action.run(client, operands, !!values.learner);
-    print(isJson ? JSON.stringify({ index, members: now }) : `${text}\n${summaryOf(now)}`);
-    return 0;
-  } catch (error) {
-    const isUnknown = isRaftError(error, "RAFT_TIMEOUT") && error.outcome === "unknown";
-    const goesOn = action !== undefined && isUnknown;
-    const exitCode = reportFailedCall(error, isJson, goesOn ? GOES_ON : "");
-    return goesOn ? 3 : exitCode;
-  } finally {
-    await client.close();
-  }
+The cluster keeps working during a change. A new member first receives all data, and votes only then. If the timeout has
+passed, the exit code is 3 and the change continues. To wait for it, repeat the command: a change is carried out once.`,
+    )
+    .action((flags) =>
+      call(
+        flags,
+        connect,
+        (client) => list(client, flags),
+        () => undefined,
+      ),
+    );
+  const change = (work: (client: RaftClient) => Promise<Done>): Promise<void> =>
+    call(
+      { timeout: CHANGE_TIMEOUT_MS, ...parent.opts() },
+      connect,
+      (client) => work(client).then(answerOf),
+      explainTimeout,
+    );
+  parent
+    .command("add <NAME=HOST:PORT...>")
+    .description("add members, which run already: quorate node --join")
+    .option(
+      "--learner",
+      "the members receive all data, but never vote; to change the role of a member, add it again with or without this option",
+    )
+    .action((added, { learner = false }) => change((client) => add(client, added, learner)));
+  parent
+    .command("remove <NAME...>")
+    .description("remove members")
+    .action((names) => change((client) => remove(client, names)));
+  parent
+    .command("replace <NAME> [NAME=HOST:PORT]")
+    .description(
+      "take back a member that has lost its data and runs again, or replace it by another one, which runs already",
+    )
+    .action((name, successor) => change((client) => replace(client, name, successor)));
+  parent
+    .command("cancel")
+    .description("cancel the change in progress")
+    .action(() => change(cancel));
 }
 
-const GOES_ON = `The change continues without this command. To see how far it is: quorate members
-To wait for it, repeat the same command. To cancel it: quorate members cancel
-`;
+function connect(options: Parameters<typeof RaftClient.connect>[0]): RaftClient {
+  return RaftClient.connect(options);
+}
 
-function actionFrom(name: string, operands: readonly string[]): Action {
-  const action = Object.hasOwn(ACTIONS, name) ? ACTIONS[name] : undefined;
-  if (action === undefined) {
-    const names = Object.keys(ACTIONS).join(", ");
-    throw new UsageError(
-      `unknown action ${JSON.stringify(name)}: the actions of members are ${names}`,
-    );
-  }
-  const count = operands.length;
-  if (count >= action.min && count <= action.max) return action;
-  const got = count === 1 ? "1 argument" : `${count} arguments`;
-  throw new UsageError(`members ${name} takes ${action.operands}, got ${got}`);
+function answerOf({ index, text, members: now }: Done): Answer {
+  return { json: { index, members: now }, text: `${text}\n${summaryOf(now)}` };
+}
+
+function explainTimeout({ code, outcome }: RaftError) {
+  const remark = `The change continues without this command. To see how far it is: quorate members
+To wait for it, repeat the same command. To cancel it: quorate members cancel`;
+  return code === "RAFT_TIMEOUT" && outcome === "unknown" ? { remark, exitCode: 3 } : undefined;
 }
 
 async function add(
@@ -113,7 +105,8 @@ async function remove(client: RaftClient, names: readonly string[]): Promise<Don
 
 async function replace(
   client: RaftClient,
-  [name = "", successor]: readonly string[],
+  name: string,
+  successor: string | undefined,
 ): Promise<Done> {
   const added = successor === undefined ? await samePlace(client, name) : memberFrom(successor);
   const change: MemberChange = { remove: [name], add: [added] };
@@ -149,13 +142,10 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
   throw new UsageError(`a new member must be ${expected}, got ${JSON.stringify(text)}`);
 }
 
-/** Prints the members according to the leader. If no leader answers, prints what another member knows. */
-async function list(
-  client: RaftClient,
-  endpoints: readonly string[],
-  isJson: boolean,
-  askAt: Ask,
-): Promise<number> {
+/** Lists the members according to the leader. If no leader answers, lists what another member knows, with exit code 1. */
+async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
+  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), tls);
   const [leader, first] = await Promise.allSettled([client.waitForLeader(), client.status()]);
   const answer = leader.status === "fulfilled" ? leader : first;
   if (answer.status === "rejected") throw answer.reason;
@@ -163,13 +153,12 @@ async function list(
   const fresh = answer === leader ? undefined : await bestInformed(endpoints, askAt);
   const status = fresh ?? answer.value;
   const { leaderHint = null, members: known, waitingFor = null } = status;
-  if (isJson) print(JSON.stringify({ leader: leaderHint, members: known, waitingFor }));
-  else {
-    const rows = table([HEADINGS, ...sorted(known).map((member) => rowOf(member, status))]);
-    const text = known.length > 0 ? [rows.replace(/^.*/, (line) => styleText("bold", line))] : [];
-    print([...text, ...(await remarksOn(status, askAt))].join("\n"));
-  }
-  return leaderHint === null ? 1 : 0;
+  const json = { leader: leaderHint, members: known, waitingFor };
+  const exitCode = leaderHint === null ? 1 : 0;
+  if (flags.json) return { json, exitCode };
+  const rows = sorted(known).map((member) => rowOf(member, status));
+  const lines = rows.length > 0 ? [tableWithHeadings(HEADINGS, rows)] : [];
+  return { json, exitCode, text: [...lines, ...(await remarksOn(status, askAt))].join("\n") };
 }
 
 const HEADINGS = ["MEMBER", "ADDRESS", "ROLE", "BEHIND", "LAST HEARD"];

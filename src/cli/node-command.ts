@@ -1,6 +1,7 @@
 /** `quorate node`: runs one member of a cluster. */
 
 import { once } from "node:events";
+import type { Command } from "commander";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
@@ -13,7 +14,15 @@ import { TcpTransport } from "../transport/tcp.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
 import { returnFreedMemory } from "../util/free-memory.ts";
 import { callLibc } from "../util/libc.ts";
-import { addresses, integer, parse, peers, required, TLS_OPTIONS, tlsFrom } from "./arguments.ts";
+import {
+  addresses,
+  clusterIdOption,
+  DURATION,
+  integerOption,
+  peers,
+  textOption,
+  tlsFrom,
+} from "./arguments.ts";
 import { assertNotHalfReplaced, storeIn } from "./data-folder.ts";
 import { UsageError } from "./failures.ts";
 import { HealthServer } from "./health-server.ts";
@@ -22,27 +31,7 @@ import type { MemberEvent, PeersMessage } from "./member-process.ts";
 import { SeparableTransport } from "./separable-transport.ts";
 import { abortOn } from "./signals.ts";
 
-const OPTIONS = {
-  id: { type: "string" },
-  listen: { type: "string" },
-  peers: { type: "string" },
-  join: { type: "string" },
-  address: { type: "string" },
-  health: { type: "string" },
-  data: { type: "string" },
-  "cluster-id": { type: "string" },
-  insecure: { type: "boolean" },
-  "election-timeout": { type: "string" },
-  heartbeat: { type: "string" },
-  "snapshot-entries": { type: "string" },
-  "quota-mib": { type: "string" },
-  "reserve-mib": { type: "string" },
-  "check-invariants": { type: "boolean" },
-  "stop-with-parent": { type: "boolean" },
-  ...TLS_OPTIONS,
-} as const;
-
-const DURATION = { min: 1, max: 86_400_000 };
+const MIB = 1024 * 1024;
 
 /** Maximum time for the process to end after its member has stopped. */
 const END_WITHIN_MS = 1000;
@@ -72,9 +61,22 @@ export interface MemberHost {
   readonly report: (event: MemberEvent) => void;
 }
 
+export function node(command: Command): void {
+  const settings = declareSettings(command);
+  command
+    .description(
+      `Runs one member of a cluster until it receives SIGINT or SIGTERM. Start one on each machine, with the same --peers.
+The cluster is created as soon as all of them run for the first time. With --join, the member waits until an existing
+cluster adds it.`,
+    )
+    .usage(
+      "--id <ID> --data <DIR> (--peers <LIST> | --join <LIST> --address <HOST:PORT>) [options]",
+    )
+    .action(() => runProcess(settings()));
+}
+
 /** Resolves when the member was stopped. Rejects with the error that stopped it. */
-export async function node(args: readonly string[]): Promise<number> {
-  const settings = settingsFrom(args);
+async function runProcess(settings: NodeSettings): Promise<void> {
   returnFreedMemory();
   let separable: SeparableTransport | undefined;
   const onMessage = ({ areReachable }: PeersMessage): void => {
@@ -95,7 +97,6 @@ export async function node(args: readonly string[]): Promise<number> {
       report: tellParent,
     });
     endSoon();
-    return 0;
   } catch (error) {
     const code = isRaftError(error) ? error.code : "RAFT_INTERNAL";
     tellParent({ type: "failed", code, message: messageOf(error) });
@@ -107,46 +108,114 @@ export async function node(args: readonly string[]): Promise<number> {
   }
 }
 
-/** Parses the arguments of `quorate node`. Throws `UsageError`. */
-export function settingsFrom(args: readonly string[]): NodeSettings {
-  const { values } = parse({ args: [...args], options: OPTIONS });
-  const id = required("id", values.id);
-  const cluster = clusterFrom(id, values);
-  const stopWithParent = values["stop-with-parent"] === true;
-  if (stopWithParent && !process.connected) {
-    throw new UsageError("--stop-with-parent needs a parent process with an IPC channel");
-  }
-  const everyEntries = integer("snapshot-entries", values["snapshot-entries"], {
-    min: 1,
-    max: 1e9,
-  });
-  const [health] = values.health === undefined ? [] : addresses("health", values.health);
-  return {
-    data: required("data", values.data),
-    storage: {
-      quotaBytes: bytesFrom("quota-mib", values["quota-mib"], 8),
-      reserveBytes: bytesFrom("reserve-mib", values["reserve-mib"], 1),
-    },
-    health,
-    stopWithParent,
-    transport: { listen: values.listen, tls: tlsFrom(values), insecure: values.insecure },
-    member: {
-      id,
-      ...cluster,
-      clusterId: values["cluster-id"],
-      electionTimeoutMs: integer("election-timeout", values["election-timeout"], DURATION) ?? 500,
-      heartbeatIntervalMs: integer("heartbeat", values.heartbeat, DURATION) ?? 50,
-      // Keeps a tenth of the entries in the log for members that are slightly behind.
-      snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
-      tuning: { invariants: values["check-invariants"] === true ? "all" : "cheap" },
-    },
-  };
+function withOptions(command: Command) {
+  return command
+    .addOption(
+      textOption(
+        "--id <ID>",
+        "id of this member, 1 to 64 characters without /",
+      ).makeOptionMandatory(),
+    )
+    .option("--peers <LIST>", "the first members: id=host:port,id=host:port,...")
+    .option("--join <LIST>", "addresses of members of an existing cluster: host:port,host:port,...")
+    .option(
+      "--address <HOST:PORT>",
+      "address at which members and clients reach this member (default: the one in --peers). A member that --peers does not list needs it, and joins the cluster of those members, as with --join",
+    )
+    .addOption(
+      textOption("--data <DIR>", "folder for the data of this member").makeOptionMandatory(),
+    )
+    .option("--listen <HOST:PORT>", "address to listen on (default: the address of this member)")
+    .option(
+      "--health <HOST:PORT>",
+      "answer health checks over HTTP at this address, without TLS: GET /healthz while the process works, GET /readyz with 200 when this member is ready for clients, otherwise with 503, and GET /metrics for Prometheus",
+    )
+    .addOption(clusterIdOption())
+    .option("--tls-cert <FILE>", "for mutual TLS: certificate with the id of this member, as PEM")
+    .option("--tls-key <FILE>", "its key")
+    .option("--tls-ca <FILE>", "certificate of the authority for members and clients")
+    .option("--insecure", "allow other machines to connect without TLS");
 }
 
-/** Parses a number of MiB. */
-function bytesFrom(name: string, text: string | undefined, min: number): number | undefined {
-  const mebibytes = integer(name, text, { min, max: 1e9 });
-  return mebibytes && mebibytes * 1024 * 1024;
+function withTuning(command: ReturnType<typeof withOptions>) {
+  const max = 1e9;
+  return command
+    .addOption(
+      integerOption(
+        "--election-timeout <MS>",
+        "a member that has not heard from the leader for 1 to 2 times this long starts an election",
+        DURATION,
+      ).default(500),
+    )
+    .addOption(
+      integerOption(
+        "--heartbeat <MS>",
+        "interval between the leader's heartbeats",
+        DURATION,
+      ).default(50),
+    )
+    .addOption(
+      integerOption(
+        "--snapshot-entries <N>",
+        "number of log entries between two snapshots (default: 200000)",
+        { min: 1, max },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--quota-mib <N>",
+        "refuse new data when the data folder is larger (default: almost half of the disk)",
+        { min: 8, max },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--reserve-mib <N>",
+        "refuse new data when less is free on the disk (default: 256, or a third of a small disk)",
+        { min: 1, max },
+      ),
+    )
+    .option(
+      "--check-invariants",
+      "check all invariants of the algorithm after every step, which is slow, and stop if one is violated",
+    )
+    .option(
+      "--stop-with-parent",
+      "for programs that start members: report events over the IPC channel, and stop when it closes",
+    );
+}
+
+/** Declares the options of `quorate node`. After they were parsed, the returned function converts them, or throws `UsageError`. */
+export function declareSettings(command: Command): () => NodeSettings {
+  const declared = withTuning(withOptions(command));
+  return () => {
+    const flags = declared.opts();
+    const { id, data, clusterId, quotaMib, reserveMib, snapshotEntries: everyEntries } = flags;
+    const { listen, insecure, stopWithParent = false } = flags;
+    const cluster = clusterFrom(id, flags);
+    if (stopWithParent && !process.connected)
+      throw new UsageError("--stop-with-parent needs a parent process with an IPC channel");
+    return {
+      data,
+      storage: {
+        quotaBytes: quotaMib && quotaMib * MIB,
+        reserveBytes: reserveMib && reserveMib * MIB,
+      },
+      health: flags.health === undefined ? undefined : addresses("health", flags.health)[0],
+      stopWithParent,
+      transport: { listen, tls: tlsFrom(flags), insecure },
+      member: {
+        id,
+        ...cluster,
+        clusterId,
+        electionTimeoutMs: flags.electionTimeout,
+        heartbeatIntervalMs: flags.heartbeat,
+        // Keeps a tenth of the entries in the log for members that are slightly behind.
+        snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
+        tuning: { invariants: flags.checkInvariants ? "all" : "cheap" },
+      },
+    };
+  };
 }
 
 /**
@@ -160,9 +229,11 @@ function clusterFrom(
   const [given] = values.address === undefined ? [] : addresses("address", values.address);
   if (values.join !== undefined) {
     if (values.peers !== undefined) throw new UsageError("--peers and --join exclude each other");
-    return { join: addresses("join", values.join), address: required("address", given) };
+    if (given === undefined) throw new UsageError("--address is missing");
+    return { join: addresses("join", values.join), address: given };
   }
-  const members = peers(required("peers", values.peers));
+  if (values.peers === undefined) throw new UsageError("--peers is missing");
+  const members = peers(values.peers);
   const self = members.find((member) => member.id === id);
   const address = given ?? self?.address;
   if (address === undefined) {

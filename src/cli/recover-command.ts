@@ -1,6 +1,7 @@
 /** `quorate recover`: creates a new cluster from the data folders that are left after a majority was lost, or from older copies of them. */
 
 import { basename, resolve } from "node:path";
+import type { Command } from "commander";
 import { membersOf } from "../core/membership.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import type { Storage } from "../interfaces/storage.ts";
@@ -10,7 +11,7 @@ import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/recov
 import type { Survivor } from "../node/recovery.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { randomId, systemRandom } from "../util/random.ts";
-import { parse, required } from "./arguments.ts";
+import { clusterIdOption, itemsOf, textOption } from "./arguments.ts";
 import { finishReplacement, hasData, OLD_DATA, replaceData, storeIn } from "./data-folder.ts";
 import { UsageError } from "./failures.ts";
 import { print } from "./terminal.ts";
@@ -34,27 +35,51 @@ interface OpenFolder extends Survivor, MemberFolder {
   readonly storeId: string;
 }
 
-export async function recover(args: readonly string[]): Promise<number> {
-  const { values, positionals } = parse({
-    args: [...args],
-    options: {
-      lost: { type: "string" },
-      copies: { type: "boolean", default: false },
-      "cluster-id": { type: "string", default: "quorate" },
-    },
-    allowPositionals: true,
-  });
-  if (positionals.length === 0)
-    throw new UsageError("recover needs the data folders that are left");
-  const folders = positionals.map(folderFrom);
-  if (values.copies && values.lost !== undefined)
-    throw new UsageError("recover needs either --lost or --copies, not both");
-  const lost = values.copies
-    ? "all"
-    : required("lost", values.lost)
-        .split(",")
-        .map((name) => name.trim());
-  const steps = recoverFolders({ folders, lost, clusterId: values["cluster-id"] });
+export function recover(command: Command): void {
+  command
+    .description(
+      `Creates a new cluster if so many members are lost for good that the others can no longer elect a leader. Stop all members
+first. Writes that only lost members had are lost, too, even if they were acknowledged.
+
+The member with the most recent data becomes the only member of the new cluster. Its old data stays in its folder, in
+"${OLD_DATA}". An interrupted command can be repeated. If a majority is left, nothing is changed.
+
+With --copies, the folders are older copies, for example from volume snapshots. One is enough, and they can be from different
+moments. All later writes are lost, but fencing tokens go on rising. Run the command once, on one machine.`,
+    )
+    .usage("<DIR...> (--lost <LIST> | --copies) [options]")
+    .argument(
+      "<DIR...>",
+      "data folder of a member that is left; all of them must be given. If the last part of its path is not the id of the member, write ID=DIR",
+    )
+    .addOption(
+      textOption(
+        "--lost <LIST>",
+        "ids of the lost members: id,id,... They must never start with their old data again",
+      ),
+    )
+    .option(
+      "--copies",
+      "the folders are copies; no other member may start with its old data or with a copy of it",
+    )
+    .addOption(clusterIdOption())
+    .action((paths, { lost, copies = false, clusterId }) => {
+      if (copies === (lost !== undefined))
+        throw new UsageError(
+          `recover needs either --lost or --copies${copies ? ", not both" : ""}`,
+        );
+      const folders = paths.map(folderFrom);
+      return recoverAndAdvise({
+        folders,
+        lost: lost === undefined ? "all" : itemsOf(lost),
+        clusterId,
+      });
+    });
+}
+
+async function recoverAndAdvise(options: RecoverOptions): Promise<void> {
+  const { folders, lost } = options;
+  const steps = recoverFolders(options);
   let step = await steps.next();
   while (step.done !== true) step = await steps.next();
   const { name, path } = step.value;
@@ -69,7 +94,6 @@ Next steps:
   1. Start ${name} with the same command as before.
   2. Delete the old data of ${others.join(", ")} before you start any of them again. Do not run recover for them.
   3. Start them and add them: quorate members add ID=HOST:PORT ...`);
-  return 0;
 }
 
 /** Parses `DIR` or `ID=DIR`. */

@@ -1,6 +1,7 @@
 /** `quorate report`: collects what a maintainer needs to understand a problem, without keys and values. */
 
 import { writeFile } from "node:fs/promises";
+import type { Command } from "commander";
 import { connectToMember } from "../client/member-connection.ts";
 import { isRaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
@@ -8,24 +9,31 @@ import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
 import { PRIVATE_FILE } from "../util/folders.ts";
 import { version } from "../util/version.ts";
-import { CLIENT_OPTIONS, clientOptions, fileFrom, parse } from "./arguments.ts";
+import { clientSettings, connecting, fileFrom, timeoutOption } from "./arguments.ts";
+import type { ClientFlags } from "./arguments.ts";
 import { assertAbsent } from "./backup-file.ts";
-import { describeFailure } from "./failures.ts";
+import { describeFailure, Exit } from "./failures.ts";
 import { ask, toJson } from "./status-command.ts";
 import type { Report } from "./status-command.ts";
 import { print } from "./terminal.ts";
 
-/** Resolves with 0, or with 1 if no member has answered. The file is written in both cases. */
-export async function report(args: readonly string[]): Promise<number> {
-  const { json: _, ...options } = CLIENT_OPTIONS;
-  const { values, positionals } = parse({
-    args: [...args],
-    options: { ...options, force: { type: "boolean", default: false } },
-    allowPositionals: true,
-  });
-  const path = fileFrom("report", positionals);
-  const { endpoints, timeoutMs, tls } = clientOptions(values);
-  if (!values.force) await assertAbsent(path);
+export function report(command: Command): void {
+  connecting(command)
+    .description(
+      `Writes what is needed to understand a problem to a file, as JSON: the status of all members, their options and
+versions, and their last changes of the role, the leader and the members. The file has the names and addresses of the members, but
+no keys and no values. The exit code is 1 if no endpoint responds.`,
+    )
+    .argument("<FILE>", "file to write", fileFrom)
+    .addOption(timeoutOption())
+    .option("--force", "replace the file if it exists")
+    .action(write);
+}
+
+/** Writes the file even if no member has answered. */
+async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
+  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  if (!flags.force) await assertAbsent(path);
 
   const asked = await Promise.all(endpoints.map((endpoint) => ask(endpoint, timeoutMs, tls)));
   // Members that the user has not named can be those with the problem.
@@ -46,7 +54,7 @@ export async function report(args: readonly string[]): Promise<number> {
     throw storageFailure(error, "cannot write the report");
   });
   print(`Wrote ${path}. It has the names and addresses of the members, but no keys and no values.`);
-  return asked.some((each) => "status" in each) ? 0 : 1;
+  if (asked.every((each) => "error" in each)) throw new Exit(1);
 }
 
 /** Returns what the member says about itself, or why it does not. */

@@ -4,13 +4,19 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
+import type { Command } from "commander";
 import { Dashboard } from "../dashboard/server.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import { onAbort } from "../util/abort.ts";
-import { integer, parse, required } from "./arguments.ts";
-import { describeFailure } from "./failures.ts";
-import { DEFAULT_BASE_PORT, DEFAULT_ENDPOINTS } from "./help.ts";
 import { KvClient } from "../kv/client/client.ts";
+import {
+  DEFAULT_BASE_PORT,
+  DEFAULT_ENDPOINTS,
+  DURATION,
+  integerOption,
+  textOption,
+} from "./arguments.ts";
+import { describeFailure, Exit } from "./failures.ts";
 import { LocalCluster, MEMBER_IDS, memberIds } from "./local-cluster.ts";
 import type { Leadership } from "./local-cluster.ts";
 import { LocalPlayground } from "./playground.ts";
@@ -25,33 +31,57 @@ const MAX_MEMBERS = 9;
 /** Maximum time for new members to receive the data. */
 const ADD_TIMEOUT_MS = 600_000;
 
-export async function start(args: readonly string[]): Promise<number> {
-  const { values } = parse({
-    args: [...args],
-    options: {
-      data: { type: "string", default: "data" },
-      "base-port": { type: "string" },
-      members: { type: "string" },
-      verbose: { type: "boolean", default: false },
-      "election-timeout": { type: "string" },
-      heartbeat: { type: "string" },
-    },
-  });
-  const basePort =
-    integer("base-port", values["base-port"], { min: 1, max: 65_536 - MAX_MEMBERS }) ??
-    DEFAULT_BASE_PORT;
-  const folder = resolve(required("data", values.data));
-  const nodeArguments = (["election-timeout", "heartbeat"] as const).flatMap((option) => {
-    const text = values[option];
-    return text === undefined ? [] : [`--${option}`, text];
-  });
-  const wanted = integer("members", values.members, { min: 1, max: MAX_MEMBERS });
+interface StartFlags {
+  readonly members?: number;
+  readonly data: string;
+  readonly basePort: number;
+  readonly verbose?: true;
+  readonly electionTimeout?: number;
+  readonly heartbeat?: number;
+}
+
+export function start(command: Command): void {
+  const members = `number of members, up to ${MAX_MEMBERS} (default: 3, or as many as before); if the cluster has fewer, this adds members to it, and if it has more, this says how to remove them`;
+  const ports = { min: 1, max: 65_536 - MAX_MEMBERS };
+  command
+    .description(
+      `Runs a cluster on this machine until you press Ctrl-C. Each member is a process of its own and listens
+on 127.0.0.1. The data is kept for the next start. A member that is killed is restarted after a second; a member that
+fails with an error is not.
+
+The command prints a link to a page that shows the cluster. There you can also kill, pause, cut off and restart members.`,
+    )
+    .addOption(integerOption("--members <N>", members, { min: 1, max: MAX_MEMBERS }))
+    .addOption(
+      textOption(
+        "--data <DIR>",
+        "folder for the data; the members use DIR/n1, DIR/n2 and so on",
+      ).default("./data"),
+    )
+    .addOption(
+      integerOption("--base-port <PORT>", "first of the consecutive ports", ports).default(
+        DEFAULT_BASE_PORT,
+      ),
+    )
+    .option("--verbose", "show all log messages of the members, not only errors")
+    .addOption(integerOption("--election-timeout <MS>", 'see "quorate help node"', DURATION))
+    .addOption(integerOption("--heartbeat <MS>", 'see "quorate help node"', DURATION))
+    .action(startCluster);
+}
+
+async function startCluster(flags: StartFlags): Promise<void> {
+  const { members: wanted, basePort, electionTimeout, heartbeat, verbose = false } = flags;
+  const folder = resolve(flags.data);
+  const nodeArguments = [
+    ...(electionTimeout === undefined ? [] : [`--election-timeout=${electionTimeout}`]),
+    ...(heartbeat === undefined ? [] : [`--heartbeat=${heartbeat}`]),
+  ];
   const before = memberIds(MAX_MEMBERS).filter((id) => existsSync(join(folder, id)));
   const ids = memberIds(
     Math.max(wanted ?? MEMBER_IDS.length, Number(before.at(-1)?.slice(1) ?? 0)),
   );
   const cluster = new LocalCluster({ folder, basePort, nodeArguments, ids });
-  showLog(cluster, values.verbose);
+  showLog(cluster, verbose);
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
   const playground = new LocalPlayground(cluster);
   let page: Dashboard | undefined;
@@ -60,9 +90,9 @@ export async function start(args: readonly string[]): Promise<number> {
     page = await openPage(cluster, playground);
     const running = run({ cluster, folder, page, playground }, stop);
     if (before.length > 0) void adjust(cluster, before, wanted, stop);
-    return await running;
+    await running;
   } catch (error) {
-    if (stop.aborted) return 0;
+    if (stop.aborted) return;
     if (!isRaftError(error, "RAFT_ADDRESS_IN_USE")) throw error;
     throw new RaftError(error.code, `${error.message}. Choose other ports with --base-port`);
   } finally {
@@ -136,8 +166,8 @@ interface Running {
   readonly playground: LocalPlayground;
 }
 
-/** Shows who leads, and restarts killed members, until `stop` aborts or all members have failed. Returns the exit code. */
-async function run(running: Running, stop: AbortSignal): Promise<number> {
+/** Shows who leads, and restarts killed members, until `stop` aborts or all members have failed. */
+async function run(running: Running, stop: AbortSignal): Promise<void> {
   const { cluster, folder, page } = running;
   stop.throwIfAborted();
   onAbort(stop, () => {
@@ -162,10 +192,9 @@ async function run(running: Running, stop: AbortSignal): Promise<number> {
   await Promise.all(cluster.ids.map((id) => keepRunning(running, id, stop)));
   if (!stop.aborted) {
     process.stderr.write("All members have failed.\n");
-    return 1;
+    throw new Exit(1);
   }
   print("All members have stopped. The data is kept for the next start.");
-  return 0;
 }
 
 /** Restarts a member each time a signal has ended it. Resolves when it has failed, or when it has ended after `stop`. */

@@ -1,6 +1,7 @@
 /** `quorate status`: prints the state of each endpoint. */
 
 import { styleText } from "node:util";
+import type { Command } from "commander";
 import { Calls } from "../client/calls.ts";
 import { RaftClient } from "../client/client.ts";
 import { linkToMember } from "../client/link-to-member.ts";
@@ -10,8 +11,9 @@ import type { RaftError } from "../errors.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
 import { sizeOf } from "../util/text.ts";
-import { CLIENT_OPTIONS, clientOptions, parse } from "./arguments.ts";
-import { describeFailure, withCause } from "./failures.ts";
+import { asClient, clientSettings } from "./arguments.ts";
+import type { ClientFlags } from "./arguments.ts";
+import { describeFailure, Exit, withCause } from "./failures.ts";
 import { print, table } from "./terminal.ts";
 
 /** The answer of an endpoint. */
@@ -25,22 +27,31 @@ const READY_TIMEOUT_MS = 60_000;
 /** Maximum time in milliseconds to ask a member why it is not ready. */
 const LAST_QUESTION_MS = 2000;
 
-/** Returns 0 if at least one endpoint has answered, or with `--ready`, if the members at all endpoints are ready. */
-export async function status(args: readonly string[]): Promise<number> {
-  const { values } = parse({
-    args: [...args],
-    options: { ...CLIENT_OPTIONS, ready: { type: "boolean", default: false } },
-  });
-  const { endpoints, timeoutMs, tls } = clientOptions(values);
-  const readyWithinMs = values.timeout === undefined ? READY_TIMEOUT_MS : timeoutMs;
-  const obstacles = values.ready
+export function status(command: Command): void {
+  asClient(command, `, and ${READY_TIMEOUT_MS} with --ready`)
+    .description(
+      `Prints one line for each endpoint: the member's role, its term, the leader that it knows, its commit index, the last
+entry that it has applied, the range of its log, its last snapshot, and how much of its disk is used and free. The exit code is
+1 if no endpoint responds.`,
+    )
+    .option(
+      "--ready",
+      "first wait until the member at each endpoint is ready: it belongs to a cluster and has applied all that is committed. If one is not ready within the timeout, the exit code is 1",
+    )
+    .action(show);
+}
+
+async function show(flags: ClientFlags & { readonly ready?: true }): Promise<void> {
+  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const readyWithinMs = flags.timeout ?? READY_TIMEOUT_MS;
+  const obstacles = flags.ready
     ? await Promise.all(endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, tls)))
     : [];
   const reports = await Promise.all(endpoints.map((endpoint) => ask(endpoint, timeoutMs, tls)));
-  print(values.json === true ? JSON.stringify(reports.map(toJson)) : toText(reports));
+  print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) process.stderr.write(`${problem}\n`);
-  return problems.length === 0 && reports.some((report) => "status" in report) ? 0 : 1;
+  if (problems.length > 0 || reports.every((report) => "error" in report)) throw new Exit(1);
 }
 
 /** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */

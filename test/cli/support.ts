@@ -10,10 +10,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
 import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
 import { LocalCluster, MEMBER_IDS } from "../../src/cli/local-cluster.ts";
-import { runMember, settingsFrom } from "../../src/cli/node-command.ts";
+import { declareSettings, runMember } from "../../src/cli/node-command.ts";
 import { freeBasePort } from "../../src/cli/ports.ts";
 import { runAndReport } from "../../src/cli/run.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
@@ -143,7 +144,10 @@ export class Member {
   /** The first argument is `node`, like that of a `Program`. */
   constructor(...[command, ...args]: readonly string[]) {
     if (command !== "node") throw new Error(`"${command}" does not run a member`);
-    const settings = settingsFrom(args);
+    const parser = new Command().exitOverride();
+    const settingsOf = declareSettings(parser);
+    parser.parse(args, { from: "user" });
+    const settings = settingsOf();
     const log = (line: string): void => this.#output.add("stderr", line);
     void runMember(settings, {
       transport: new TcpTransport(settings.transport),

@@ -5,8 +5,9 @@ import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } fr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { Command } from "commander";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { clientOptions, peers } from "../../src/cli/arguments.ts";
+import { asClient, clientSettings, peers } from "../../src/cli/arguments.ts";
 import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
 import { run } from "../../src/cli/run.ts";
 import { Program, PROGRAM, quorate } from "./support.ts";
@@ -27,17 +28,43 @@ function file(name: string): string {
   return fileURLToPath(new URL(`../transport/certificates/${name}`, import.meta.url));
 }
 
+function settingsFrom(...args: readonly string[]) {
+  return clientSettings(asClient(new Command()).parse(args, { from: "user" }).opts());
+}
+
 describe("invalid arguments", () => {
   test.each<[string, string[], string]>([
     ["an unknown command", ["fly"], 'unknown command "fly"'],
-    ["an unknown option", ["start", "--fast"], "Unknown option '--fast'"],
-    ["an argument that the command does not take", ["status", "n1"], "Unexpected argument 'n1'"],
-    ["a node without an id", ["node", "--peers", MEMBERS], "--id is missing"],
-    ["a node without peers", ["node", "--id", "n1"], "--peers is missing"],
-    ["a node without data", NODE.slice(0, 5), "--data is missing"],
+    ["an unknown option", ["start", "--fast"], "unknown option '--fast'"],
+    [
+      "an argument that the command does not take",
+      ["status", "n1"],
+      "status takes no arguments, got 1 argument",
+    ],
+    ["a misspelled option", ["status", "--redy"], "Did you mean --ready?"],
+    [
+      "-v after a command, which must not print the version",
+      ["kv", "put", "k", "-v"],
+      "unknown option '-v'",
+    ],
+    [
+      "an option in the place of a value",
+      [...NODE, "--data", "--insecure"],
+      '--data needs a value, got "--insecure"',
+    ],
+    ["help for an unknown command", ["help", "fly"], 'unknown command "fly"'],
+    ["a cas without a value", ["kv", "cas", "k", "--expect-absent"], "either a VALUE or --delete"],
+    [
+      "a cas with a value and --delete",
+      ["kv", "cas", "k", "v", "--delete"],
+      "either a VALUE or --delete",
+    ],
+    ["a node without an id", ["node", "--peers", MEMBERS], "'--id <ID>' not specified"],
+    ["a node without peers", LOCAL_NODE, "--peers is missing"],
+    ["a node without data", NODE.slice(0, 5), "'--data <DIR>' not specified"],
     [
       "an id that is not among the peers",
-      ["node", "--id", "n9", "--peers", MEMBERS],
+      [...NODE, "--id", "n9"],
       '--id must be one of the ids in --peers (n1, n2, n3), got "n9"',
     ],
     [
@@ -52,15 +79,15 @@ describe("invalid arguments", () => {
     ],
     [
       "a peer without an address",
-      ["node", "--id", "a", "--peers", "a"],
+      [...LOCAL_NODE, "--peers", "a"],
       '--peers must be a list of id=host:port with ports from 1 to 65535, got "a"',
     ],
     [
       "a peer whose port is too high",
-      ["node", "--id", "a", "--peers", "a=h:70000"],
+      [...LOCAL_NODE, "--peers", "a=h:70000"],
       '--peers must be a list of id=host:port with ports from 1 to 65535, got "a=h:70000"',
     ],
-    ["a peer with port 0", ["node", "--id", "a", "--peers", "a=h:0"], 'got "a=h:0"'],
+    ["a peer with port 0", [...LOCAL_NODE, "--peers", "a=h:0"], 'got "a=h:0"'],
     ["an endpoint with port 0", ["status", "--endpoints", "a:0"], 'not "a:0"'],
     ["an invalid address to listen on", [...NODE, "--listen", "here"], 'not "here"'],
     [
@@ -111,9 +138,12 @@ describe("invalid arguments", () => {
       ["members", "cancel", "n4"],
       "takes no arguments, got 1 argument",
     ],
-    ["a removal of a learner", ["members", "remove", "n4", "--learner"], "only members add takes"],
+    [
+      "a removal of a learner",
+      ["members", "remove", "n4", "--learner"],
+      "unknown option '--learner'",
+    ],
     ["more than nine local members", ["start", "--members", "10"], "--members must be an integer"],
-    ["kv without an action", ["kv"], "kv needs an action: get, put, delete, cas, range, watch"],
     ["an unknown action", ["kv", "toString"], 'unknown action "toString"'],
     ["a put without a value", ["kv", "put", "k"], "kv put takes KEY VALUE, got 1 argument"],
     ["a get of two keys", ["kv", "get", "a", "b"], "kv get takes KEY, got 2 arguments"],
@@ -122,7 +152,7 @@ describe("invalid arguments", () => {
       ["kv", "put", "--", "k", "-h", "--help"],
       "kv put takes KEY VALUE, got 3 arguments",
     ],
-    ["an option of another action", ["kv", "get", "k", "--limit", "3"], "does not take --limit"],
+    ["an option of another action", ["kv", "get", "k", "--limit", "3"], "unknown option '--limit'"],
     ["a cas without an expectation", ["kv", "cas", "k", "v"], "--expect-index, got 0"],
     [
       "a cas with two expectations",
@@ -151,15 +181,14 @@ describe("invalid arguments", () => {
     ],
     ["a key that expires at once", ["kv", "put", "k", "v", "--ttl", "0"], "--ttl must be"],
     ["a limit out of bounds", ["kv", "range", "--limit", "0"], 'from 1 to 1000, got "0"'],
-    ["two names of locks", ["locks", "a", "b"], "locks takes [NAME] or release NAME TOKEN"],
+    ["two names of locks", ["locks", "a", "b"], "locks takes [NAME], got 2 arguments"],
     ["a release without a token", ["locks", "release", "a"], "takes NAME TOKEN [PROCESS], got 1"],
     ["a token that is not a number", ["locks", "release", "a", "b"], 'whole number, got "b"'],
-    ["jobs without an action", ["jobs"], "jobs needs an action: list, dead, redrive, delete"],
     ["an unknown action of jobs", ["jobs", "mail"], 'unknown action "mail": the actions of jobs'],
     ["a deletion without an id", ["jobs", "delete", "q"], "takes QUEUE ID, got 1 argument"],
-    ["--sagas for another action", ["jobs", "dead", "q", "--sagas"], "dead does not take --sagas"],
+    ["--sagas for another action", ["jobs", "dead", "q", "--sagas"], "unknown option '--sagas'"],
     ["a list of two queues", ["jobs", "list", "a", "b"], "takes [QUEUE], got 2 arguments"],
-    ["a log without a folder", ["log"], "log takes the data folder of one member, got 0"],
+    ["a log without a folder", ["log"], "log takes DIR, got 0"],
     [
       "a log in a folder that does not exist",
       ["log", "/dev/null/data"],
@@ -173,9 +202,8 @@ describe("invalid arguments", () => {
       ["start", "--base-port", "65528"],
       'got "65528"',
     ],
-    ["an empty data folder", ["start", "--data", ""], "--data is missing"],
-    ["a negative duration", ["demo", "--seconds", "-1"], "use '--seconds=-XYZ'"],
-    ["a negative number without --", ["kv", "put", "k", "-5", "--number"], 'as in \'-- "-5"'],
+    ["an empty data folder", ["start", "--data", ""], "--data needs a value"],
+    ["a negative duration", ["demo", "--seconds", "-1"], 'from 1 to 3600, got "-1"'],
     ["a demo of 0 seconds", ["demo", "--seconds", "0"], "--seconds must be an integer from 1"],
   ])("the command line rejects %s", async (_, args, sentence) => {
     const refusal: unknown = await run(args).catch((error: unknown) => error);
@@ -188,7 +216,7 @@ test("invalid arguments print an error with the matching help command to standar
   expect(await quorate("kv", "put", "k")).toEqual({
     code: 2,
     stdout: "",
-    stderr: 'quorate: kv put takes KEY VALUE, got 1 argument\nTry "quorate help kv".\n',
+    stderr: 'quorate: kv put takes KEY VALUE, got 1 argument\nTry "quorate help kv put".\n',
   });
   expect((await quorate("fly")).stderr).toMatch(/\nTry "quorate --help"\.\n$/);
 });
@@ -204,7 +232,7 @@ test("spaces around the commas of a list are ignored", () => {
     { id: "n1", address: "a:1" },
     { id: "n2", address: "b:2" },
   ]);
-  expect(clientOptions({ endpoints: "a:1 , b:2" }).endpoints).toEqual(["a:1", "b:2"]);
+  expect(settingsFrom("--endpoints", "a:1 , b:2").endpoints).toEqual(["a:1", "b:2"]);
 });
 
 test("commands use the endpoints and certificates in the environment, unless there are options for them", () => {
@@ -213,12 +241,11 @@ test("commands use the endpoints and certificates in the environment, unless the
   vi.stubEnv("QUORATE_TLS_KEY", file("client.key"));
   vi.stubEnv("QUORATE_TLS_CA", CA);
   onTestFinished(() => void vi.unstubAllEnvs());
-  expect(clientOptions({})).toMatchObject({
+  expect(settingsFrom()).toMatchObject({
     endpoints: ["a:1", "b:2"],
     tls: { cert: readFileSync(file("client.crt")), ca: readFileSync(CA) },
   });
-  const other = { endpoints: "c:3", "tls-cert": file("n1.crt") };
-  expect(clientOptions(other)).toMatchObject({
+  expect(settingsFrom("--endpoints", "c:3", "--tls-cert", file("n1.crt"))).toMatchObject({
     endpoints: ["c:3"],
     tls: { cert: readFileSync(file("n1.crt")) },
   });
@@ -230,9 +257,13 @@ test("--stop-with-parent is rejected without a parent process that has an IPC ch
   expect(code).toBe(2);
 });
 
-test("quorate without arguments prints the help to standard error", async () => {
-  const { code, stdout, stderr } = await quorate();
-  expect(stderr).toContain("quorate start");
+test.each([
+  [[], /^ {2}start /m],
+  [["kv"], /^ {2}put /m],
+  [["jobs"], /^ {2}redrive /m],
+])("the incomplete command %j prints the help to standard error", async (args, line) => {
+  const { code, stdout, stderr } = await quorate(...args);
+  expect(stderr).toMatch(line);
   expect(stdout).toBe("");
   expect(code).toBe(2);
 });
@@ -242,6 +273,7 @@ test("each command has a help page", async () => {
     "start",
     "demo",
     "node",
+    "dashboard",
     "status",
     "members",
     "backup",
@@ -256,12 +288,13 @@ test("each command has a help page", async () => {
   ];
   for (const page of pages) {
     const { code, stdout } = await quorate(page, "--help");
-    expect(stdout).toMatch(new RegExp(`^quorate ${page}`));
+    expect(stdout).toMatch(new RegExp(`^Usage: quorate ${page} `));
     expect(code).toBe(0);
   }
   expect(await quorate("help", "kv")).toEqual(await quorate("kv", "--help"));
+  expect((await quorate("help", "kv", "put")).stdout).toMatch(/--ttl <MS>.*--endpoints <LIST>/s);
   const { stdout } = await quorate("--help");
-  for (const page of pages) expect(stdout).toContain(`quorate ${page}`);
+  for (const page of pages) expect(stdout).toContain(`\n  ${page} `);
 });
 
 test("quorate fails if its standard output cannot be written", ({ skip }) => {
