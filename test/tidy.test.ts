@@ -160,7 +160,7 @@ test("the core uses no clock, timers, promises, randomness or Node modules", () 
 
 test("only one source file uses msgpackr", () => {
   const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr"'));
-  expect(using.map(({ path }) => path)).toEqual(["src/util/msgpack.ts"]);
+  expect(using.map(({ path }) => path)).toEqual(["src/codec/msgpack.ts"]);
 });
 
 /** Returns the numbers of the rules in a list. */

@@ -1,6 +1,6 @@
 /** A minimal state machine: a `Map` whose commands set a key to a value. */
 
-import { decode, encode } from "../../src/util/msgpack.ts";
+import { decode, encode } from "../../src/codec/msgpack.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 
 export function encodePut(key: string, value: string): Uint8Array {

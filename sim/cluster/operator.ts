@@ -9,7 +9,7 @@ import { nameOf } from "../../src/core/founding.ts";
 import { has, isElectable, lastConfiguration, membersOf } from "../../src/core/membership.ts";
 import type { Configuration, Member, NodeId } from "../../src/core/types.ts";
 import { isRaftError, messageOf } from "../../src/errors.ts";
-import { idOf as memberId } from "../../src/node/members.ts";
+import { idOf as memberId } from "../../src/node/members/members.ts";
 import type { MemberChange, MembersChanged } from "../../src/interfaces/members.ts";
 import type { RaftNode } from "../../src/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";

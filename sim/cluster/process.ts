@@ -7,7 +7,7 @@
 
 import { UNNAMED } from "../../src/interfaces/state-machine.ts";
 import { idOf } from "../schedule/schedule.ts";
-import { idOf as memberId } from "../../src/node/members.ts";
+import { idOf as memberId } from "../../src/node/members/members.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import type { NodeOptions } from "../../src/node/node.ts";
 import { LogStorage } from "../../src/storage/log/storage.ts";

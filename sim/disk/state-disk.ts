@@ -6,7 +6,7 @@
 import { systemClock } from "../../src/interfaces/clock.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import type { TableChange, TableStore } from "../../src/tables/table-store.ts";
-import { arrayFrom, decode } from "../../src/util/msgpack.ts";
+import { arrayFrom, decode } from "../../src/codec/msgpack.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { Device } from "./device.ts";
 import { TableRecords } from "./table-records.ts";

@@ -3,7 +3,7 @@
  * decoding of commands.
  */
 
-import type { NumberedCommand } from "../../src/client/session-command.ts";
+import type { NumberedCommand } from "../../src/protocol/session-command.ts";
 import type { Entry, LogIndex } from "../../src/core/types.ts";
 import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
 import type { Reading } from "./decoded-commands.ts";

@@ -1,6 +1,6 @@
 /** Advice on members that do not take part. The leader only knows that they are silent, so the command asks their addresses why. */
 
-import type { RemoteStatus } from "../client/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import { describeFailure } from "./failures.ts";
 import type { Report } from "./status-command.ts";

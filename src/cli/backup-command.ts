@@ -6,7 +6,7 @@ import { isRaftError, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { STORE_NAME } from "../kv/protocol/commands.ts";
-import { foundFrom } from "../node/recovery.ts";
+import { foundFrom } from "../node/members/recovery.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { onAbort } from "../util/abort.ts";

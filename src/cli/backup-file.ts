@@ -16,7 +16,7 @@ import { dirname, resolve } from "node:path";
 import { crc32 } from "node:zlib";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
-import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../util/msgpack.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
 
 const FORMAT = "quorate-backup";

@@ -1,7 +1,7 @@
 /** Describes the entries of a log for people. Commands of the key-value store are decoded. */
 
 import { isUtf8 } from "node:buffer";
-import { decodeSessionCommand } from "../client/session-command.ts";
+import { decodeSessionCommand } from "../protocol/session-command.ts";
 import { nameOf } from "../core/founding.ts";
 import { has, membersOf } from "../core/membership.ts";
 import type { Configuration, Entry } from "../core/types.ts";

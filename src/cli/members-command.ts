@@ -2,7 +2,7 @@
 
 import type { Command } from "commander";
 import { RaftClient } from "../client/client.ts";
-import type { RemoteStatus } from "../client/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../interfaces/members.ts";
 import type { RaftError } from "../errors.ts";
 import { addressFrom } from "../util/address.ts";

@@ -3,7 +3,7 @@
 import type { Clock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
-import { arrayFrom, malformed, naturalFrom, stringFrom } from "../util/msgpack.ts";
+import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { connectToMember } from "./member-connection.ts";
 import type { MemberConnection } from "./member-connection.ts";
 

@@ -7,15 +7,15 @@ import type { LogIndex } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
 import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { encode } from "../util/msgpack.ts";
+import { encode } from "../codec/msgpack.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { KnownCluster } from "./known-cluster.ts";
 import { ReadRequest, WriteRequest } from "./operation.ts";
 import type { OperationRequest, WriteConditions } from "./operation.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { CallOptions, ClientSettings, ConnectOptions, ReadCallOptions } from "./options.ts";
-import { MAX_COMMAND_BYTES } from "./protocol.ts";
-import { MAX_QUERY_BYTES } from "./requests.ts";
+import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
+import { MAX_QUERY_BYTES } from "../protocol/requests.ts";
 
 /**
  * Converts the answer of a node. If it throws, the answer is invalid: the client closes the connection and repeats the call

@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { DEFAULT_RESULTS_PER_SESSION } from "./session-command.ts";
+import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/session-command.ts";
 
 export class ClientSession {
   readonly id: LogIndex;

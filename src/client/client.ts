@@ -21,12 +21,12 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
-import { decodeResult } from "./encoded-result.ts";
-import { encodeMemberRequest } from "./member-requests.ts";
-import type { MemberRequest } from "./member-requests.ts";
+import { decodeResult } from "../protocol/encoded-result.ts";
+import { encodeMemberRequest } from "../protocol/member-requests.ts";
+import type { MemberRequest } from "../protocol/member-requests.ts";
 import type { CallOptions, ConnectOptions, ReadCallOptions } from "./options.ts";
-import { membersFrom, statusFrom } from "./status.ts";
-import type { RemoteStatus } from "./status.ts";
+import { membersFrom, statusFrom } from "../protocol/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 
 /**
  * A client of a state machine whose members were started with `withClients`. It can run in any process that reaches them.

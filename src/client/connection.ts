@@ -12,11 +12,11 @@ import { messageOf, RaftError } from "../errors.ts";
 import { onAbort } from "../util/abort.ts";
 import type { Clock, Deadline, Timer } from "../interfaces/clock.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
-import { decodeResponses } from "./protocol.ts";
-import type { ClientResponse, ClusterInfo, TimelineInfo } from "./protocol.ts";
-import { bodyBytes, encodeRequests } from "./requests.ts";
-import type { RequestBody } from "./requests.ts";
-import { Ring } from "./ring.ts";
+import { decodeResponses } from "../protocol/responses.ts";
+import type { ClientResponse, ClusterInfo, TimelineInfo } from "../protocol/responses.ts";
+import { bodyBytes, encodeRequests } from "../protocol/requests.ts";
+import type { RequestBody } from "../protocol/requests.ts";
+import { Ring } from "../util/ring.ts";
 
 /** Number of bytes of a request for which its answer may take a millisecond longer. */
 const BYTES_PER_MS = 1024;

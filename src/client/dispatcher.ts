@@ -6,20 +6,19 @@
  * connection. When it ends, its calls return to the front of their queues. So waiting moves with the client.
  */
 
-import { isRaftError, RaftError, type RaftErrorCode, messageOf, rejection } from "../errors.ts";
+import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
-import { deadlineSignal } from "../interfaces/clock.ts";
+import { deadlineSignal, DeadlineTimer } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
-import { encode } from "../util/msgpack.ts";
-import { DeadlineTimer } from "./deadline-timer.ts";
+import { encode } from "../codec/msgpack.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { Endpoints } from "./endpoints.ts";
 import { wrongStateMachine } from "./known-cluster.ts";
 import type { KnownCluster } from "./known-cluster.ts";
-import { statusFrom } from "./status.ts";
+import { statusFrom } from "../protocol/status.ts";
 import type { CallOptions, ClientSettings } from "./options.ts";
-import { LinkedQueue } from "./linked-queue.ts";
+import { LinkedQueue } from "../util/linked-queue.ts";
 import {
   isForAnyNode,
   isForStateMachine,
@@ -29,14 +28,19 @@ import {
   ReadRequest,
 } from "./operation.ts";
 import type { OperationRequest, RequestOwner } from "./operation.ts";
-import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "./protocol.ts";
-import type { ClientResponse, ClusterInfo, DoneResponse, TimelineInfo } from "./protocol.ts";
-import { bodyBytes } from "./requests.ts";
-import type { RequestBody } from "./requests.ts";
+import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "../protocol/responses.ts";
+import type {
+  ClientResponse,
+  ClusterInfo,
+  DoneResponse,
+  TimelineInfo,
+} from "../protocol/responses.ts";
+import { bodyBytes } from "../protocol/requests.ts";
+import type { RequestBody } from "../protocol/requests.ts";
 import { adviceOn, retryDelay } from "./retry-policy.ts";
 import { SessionManager } from "./session-manager.ts";
-import { sessionResultFrom } from "./session-result.ts";
-import type { RefusalReason } from "./session-result.ts";
+import { sessionResultFrom } from "../protocol/session-result.ts";
+import type { RefusalReason } from "../protocol/session-result.ts";
 import { TimelineCheck } from "./timeline-check.ts";
 
 /**

@@ -11,8 +11,8 @@ import type { LeaderHint, RaftError, RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { retryChannel } from "../util/channels.ts";
 import type { KnownCluster } from "./known-cluster.ts";
-import { MAX_ADDRESSES } from "./protocol.ts";
-import type { ClusterInfo } from "./protocol.ts";
+import { MAX_ADDRESSES } from "../protocol/responses.ts";
+import type { ClusterInfo } from "../protocol/responses.ts";
 
 interface Failure {
   readonly error: RaftError;

@@ -2,7 +2,7 @@
 
 export { RaftClient } from "./client.ts";
 export type { CallOptions, ClientOptions, ReadCallOptions } from "./options.ts";
-export type { RemoteStatus } from "./status.ts";
+export type { RemoteStatus } from "../protocol/status.ts";
 export type {
   MemberChange,
   MembersChanged,
@@ -10,5 +10,5 @@ export type {
   NewMember,
 } from "../interfaces/members.ts";
 
-export { withClients } from "./with-clients.ts";
-export type { MachineWithClients, WithClientsOptions } from "./with-clients.ts";
+export { withClients } from "../server/with-clients.ts";
+export type { MachineWithClients, WithClientsOptions } from "../server/with-clients.ts";

@@ -3,8 +3,8 @@
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
-import { MAX_ADDRESSES } from "./protocol.ts";
-import type { ClusterInfo, Mark } from "./protocol.ts";
+import { MAX_ADDRESSES } from "../protocol/responses.ts";
+import type { ClusterInfo, Mark } from "../protocol/responses.ts";
 
 /** The highest log index that a node has reported to the client, and the last mark up to there. */
 export interface Seen {

@@ -6,8 +6,8 @@ import { deadlineSignal } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { ClientConnection } from "./connection.ts";
-import type { ClientResponse, DoneResponse } from "./protocol.ts";
-import type { RequestBody } from "./requests.ts";
+import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
+import type { RequestBody } from "../protocol/requests.ts";
 
 interface Waiting {
   resolve(response: DoneResponse): void;

@@ -23,7 +23,7 @@ import { RaftError } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./client-session.ts";
-import type { ReadType } from "./requests.ts";
+import type { ReadType } from "../protocol/requests.ts";
 
 export type OperationRequest =
   /** A command for the log, sent in a session. */

@@ -10,8 +10,8 @@
 
 import type { LogIndex } from "../core/types.ts";
 import type { KnownCluster, Seen } from "./known-cluster.ts";
-import { MAX_MARKS } from "./protocol.ts";
-import type { Mark, TimelineInfo } from "./protocol.ts";
+import { MAX_MARKS } from "../protocol/responses.ts";
+import type { Mark, TimelineInfo } from "../protocol/responses.ts";
 
 export class TimelineCheck {
   readonly #cluster: KnownCluster;

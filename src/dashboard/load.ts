@@ -1,6 +1,6 @@
 /** Computes requests per second and their mean duration from what the members have counted. */
 
-import type { Traffic } from "../client/traffic.ts";
+import type { Traffic } from "../protocol/status.ts";
 import type { LoadPoint } from "./state.ts";
 import { TIMELINE_MS } from "./timeline.ts";
 

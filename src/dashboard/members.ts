@@ -1,6 +1,6 @@
 /** Combines the answers of all members to one view of the cluster. */
 
-import type { RemoteStatus } from "../client/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import { STORE_NAME } from "../kv/protocol/commands.ts";
 import type { Control, Member } from "./state.ts";

@@ -2,7 +2,7 @@
 
 import { RaftClient } from "../client/client.ts";
 import { linkToMember } from "../client/link-to-member.ts";
-import type { RemoteStatus } from "../client/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import { messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { ClientLink } from "../interfaces/transport.ts";

@@ -13,7 +13,7 @@ export type {
   WriteOptions,
 } from "./client/keys.ts";
 export type { CallOptions, ClientOptions, ReadCallOptions } from "../client/options.ts";
-export type { RemoteStatus } from "../client/status.ts";
+export type { RemoteStatus } from "../protocol/status.ts";
 export type {
   MemberChange,
   MembersChanged,

@@ -4,7 +4,7 @@ import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
 import type { NodeId } from "../core/types.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
-import type { ChunkSource } from "./chunk-source.ts";
+import type { ChunkSource } from "./snapshots/chunk-source.ts";
 import type { Settings } from "./options.ts";
 import type { Space } from "./space.ts";
 

@@ -30,20 +30,20 @@ import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Applier, storedEntries } from "./applier.ts";
 import type { ApplyResult } from "./applier.ts";
-import { Captures } from "./captures.ts";
-import { CapturedChunks } from "./chunk-source.ts";
-import type { ChunkSource } from "./chunk-source.ts";
+import { Captures } from "./snapshots/captures.ts";
+import { CapturedChunks } from "./snapshots/chunk-source.ts";
+import type { ChunkSource } from "./snapshots/chunk-source.ts";
 import type { NodeContext } from "./context.ts";
 import { storageError } from "./failures.ts";
 import type { OpenedMember } from "./data.ts";
-import { Founder } from "./founding.ts";
+import { Founder } from "./members/founding.ts";
 import { Inbox } from "./inbox.ts";
-import { Members } from "./members.ts";
+import { Members } from "./members/members.ts";
 import type { Settings } from "./options.ts";
 import { Proposals, refusalError } from "./proposals.ts";
 import { Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
-import { Snapshots } from "./snapshots.ts";
+import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./space.ts";
 
 export interface DriverHooks {

@@ -17,7 +17,7 @@ import type {
   Transport,
   TransportHandler,
 } from "../interfaces/transport.ts";
-import { introductionOf, refusalOf } from "./admission.ts";
+import { introductionOf, refusalOf } from "./members/admission.ts";
 import { Call, checkHandler } from "./call.ts";
 import { callRules, changeRules, CONSISTENCIES, readRules } from "./call-options.ts";
 import type { CallOptions, ChangeOptions, ReadOptions } from "./call-options.ts";
@@ -29,17 +29,17 @@ import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
 import { fatalError } from "./failures.ts";
-import { Handover } from "./handover.ts";
+import { Handover } from "./members/handover.ts";
 import { HealthLog } from "./health.ts";
 import { LeaderTaskCaller } from "./leader-task.ts";
-import { idOf } from "./members.ts";
-import { Membership } from "./membership.ts";
+import { idOf } from "./members/members.ts";
+import { Membership } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
-import { Removal, removedError } from "./removal.ts";
+import { Removal, removedError } from "./members/removal.ts";
 import { statusOf } from "./status.ts";
 import type { NodeStatus } from "./status.ts";
 import { Waiters } from "./waiters.ts";

@@ -15,9 +15,9 @@ import type { RaftError } from "../errors.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";
-import { ENTRY_HEADER_BYTES } from "../util/entry-codec.ts";
-import { sizeOf } from "../util/text.ts";
-import type { Mark } from "./log-marks.ts";
+import { ENTRY_HEADER_BYTES } from "../codec/log-entries.ts";
+import { sizeOf } from "../codec/text.ts";
+import type { Mark } from "./snapshots/log-marks.ts";
 import type { Settings } from "./options.ts";
 
 const KIB = 1024;

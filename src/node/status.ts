@@ -10,7 +10,7 @@ import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Driver } from "./driver.ts";
 import { whyNoLeader } from "./health.ts";
-import { describeObstacle } from "./members.ts";
+import { describeObstacle } from "./members/members.ts";
 import type { Settings } from "./options.ts";
 
 /** Result of `RaftNode.status`. */

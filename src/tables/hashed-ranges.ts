@@ -4,7 +4,7 @@
  */
 
 import type { KeyRange } from "../interfaces/tables.ts";
-import { compareText } from "../util/text.ts";
+import { compareText } from "../codec/text.ts";
 
 /** A part with more keys is divided. */
 const MAX_KEYS = 256;

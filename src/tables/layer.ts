@@ -2,7 +2,7 @@
 
 import type { KeyRange } from "../interfaces/tables.ts";
 import { SortedMap } from "../util/sorted-map.ts";
-import { compareText } from "../util/text.ts";
+import { compareText } from "../codec/text.ts";
 
 export type Layer<Value> = SortedMap<string, Value>;
 

@@ -6,9 +6,9 @@
 
 import { RaftError } from "../errors.ts";
 import { format, throwIfInvalid } from "../util/check-options.ts";
-import { arrayFrom, decode, encode, malformed } from "../util/msgpack.ts";
-import { BlockReader, chunksOf, readHeader, readingSnapshot } from "../util/snapshot-stream.ts";
-import { compareText } from "../util/text.ts";
+import { arrayFrom, decode, encode, malformed } from "../codec/msgpack.ts";
+import { BlockReader, chunksOf, readHeader, readingSnapshot } from "../codec/snapshot-stream.ts";
+import { compareText } from "../codec/text.ts";
 
 /** The path and the value of a record. */
 export type TableRecord = readonly [path: string, value: Uint8Array];

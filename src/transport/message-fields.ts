@@ -1,11 +1,11 @@
 /** Encodes and decodes the fields of a peer message that consist of several parts. Validates what it reads. */
 
-import { decode, encode } from "../util/msgpack.ts";
+import { decode, encode } from "../codec/msgpack.ts";
 import type { FoundingState } from "../core/founding.ts";
 import type { Configuration, EntryId, NodeId, SnapshotMeta, Term } from "../core/types.ts";
-import { configurationFromArray, configurationToArray } from "../util/entry-codec.ts";
-import type { ByteReader } from "../util/bytes.ts";
-import { ByteWriter } from "../util/bytes.ts";
+import { configurationFromArray, configurationToArray } from "../codec/log-entries.ts";
+import type { ByteReader } from "../codec/bytes.ts";
+import { ByteWriter } from "../codec/bytes.ts";
 
 /** Maximum length of an id or address in a message, in UTF-16 code units. */
 const MAX_TEXT_LENGTH = 1024;

@@ -12,10 +12,10 @@
 
 import type { MessageHeader, ReadIndexResponse } from "../core/message.ts";
 import type { Entry, EntryId, Term } from "../core/types.ts";
-import { decodeEntries, encodeEntries } from "../util/entry-codec.ts";
+import { decodeEntries, encodeEntries } from "../codec/log-entries.ts";
 import { messageOf, RaftError } from "../errors.ts";
 import { MAX_CHUNK_BYTES, SPACE_LEVELS } from "../interfaces/storage.ts";
-import { ByteReader, ByteWriter } from "../util/bytes.ts";
+import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import {
   check,
   readEntryId,

@@ -2,7 +2,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/client/with-clients.ts";
+import { withClients } from "../../src/server/with-clients.ts";
 import type { RaftError } from "../../src/errors.ts";
 import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";

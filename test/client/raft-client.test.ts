@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import type { CallOptions, ClientOptions } from "../../src/client/options.ts";
-import { encodeSessionCommand } from "../../src/client/session-command.ts";
-import { withClients } from "../../src/client/with-clients.ts";
-import type { WithClientsOptions } from "../../src/client/with-clients.ts";
+import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { withClients } from "../../src/server/with-clients.ts";
+import type { WithClientsOptions } from "../../src/server/with-clients.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type {
   AppliedCommand,

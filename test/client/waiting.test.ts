@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/client/with-clients.ts";
+import { withClients } from "../../src/server/with-clients.ts";
 import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
 import type { ClientLink } from "../../src/interfaces/transport.ts";
 import { Topics } from "../../src/interfaces/waiting.ts";

@@ -1,7 +1,7 @@
 /** Tests of the state that the page shows, with invented answers of members. */
 
 import { expect, test } from "vitest";
-import type { RemoteStatus } from "../../src/client/status.ts";
+import type { RemoteStatus } from "../../src/protocol/status.ts";
 import { Load } from "../../src/dashboard/load.ts";
 import { knownMembers, viewOf } from "../../src/dashboard/members.ts";
 import type { Answer } from "../../src/dashboard/members.ts";

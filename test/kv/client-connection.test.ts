@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { ClientConnection } from "../../src/client/connection.ts";
-import { encodeResponses } from "../../src/client/protocol.ts";
-import type { ClientResponse, ClusterInfo } from "../../src/client/protocol.ts";
+import { encodeResponses } from "../../src/protocol/responses.ts";
+import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
 import type { RaftError } from "../../src/errors.ts";
 import { deadlineSignal } from "../../src/interfaces/clock.ts";
 import type { ClientLink, ConnectionHandler } from "../../src/interfaces/transport.ts";

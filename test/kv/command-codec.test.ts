@@ -12,7 +12,7 @@ import {
 import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
 import { KvMachine } from "../../src/kv/machine/machine.ts";
 import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
-import { encode } from "../../src/util/msgpack.ts";
+import { encode } from "../../src/codec/msgpack.ts";
 import { command } from "./support/histories.ts";
 
 const from = (hex: string): Uint8Array =>

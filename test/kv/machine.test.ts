@@ -8,7 +8,7 @@ import type { KvRangeAnswer } from "../../src/kv/protocol/results.ts";
 import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
 import { KvMachine } from "../../src/kv/machine/machine.ts";
 import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
-import { encode } from "../../src/util/msgpack.ts";
+import { encode } from "../../src/codec/msgpack.ts";
 import { isPromise } from "../../src/util/promises.ts";
 import { command, range, sample } from "./support/histories.ts";
 import { NaiveStore } from "./support/naive-store.ts";

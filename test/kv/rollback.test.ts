@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/client/with-clients.ts";
+import { withClients } from "../../src/server/with-clients.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
 import { MemoryDisk } from "../../src/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";

@@ -1,9 +1,9 @@
 /** Backups of running nodes, as `RaftNode.capture` returns them and as clients receive them. */
 
 import { beforeEach, expect, test } from "vitest";
-import { BackupSender } from "../../src/client/backup-sender.ts";
+import { BackupSender } from "../../src/server/backup-sender.ts";
 import { receiveBackup } from "../../src/client/backup-receiver.ts";
-import { serveClient } from "../../src/client/server.ts";
+import { serveClient } from "../../src/server/server.ts";
 import type { CapturedState } from "../../src/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { RaftState } from "../../src/core/state.ts";
 import type { PeerStatus } from "../../src/core/status.ts";
 import type { LogIndex, LoggedConfiguration } from "../../src/core/types.ts";
-import { Members } from "../../src/node/members.ts";
+import { Members } from "../../src/node/members/members.ts";
 
 const ELECTION_TIMEOUT_MS = 500;
 const SELF = { id: "n9/1", address: "n9:1", formatVersion: 1 };

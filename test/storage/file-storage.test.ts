@@ -24,7 +24,7 @@ import { Metrics } from "../../src/metrics/index.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
 import { encodeBlock } from "../../src/storage/log/block.ts";
 import { FileFolder } from "../../src/storage/log/file-folder.ts";
-import { encode } from "../../src/util/msgpack.ts";
+import { encode } from "../../src/codec/msgpack.ts";
 import type { Storage } from "../../src/interfaces/storage.ts";
 import { Rng } from "../../sim/util/random.ts";
 import { commands, hard, identity, snapshotAt, write } from "./support.ts";

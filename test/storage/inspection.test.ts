@@ -9,7 +9,7 @@ import type { LogFolder } from "../../src/storage/log/folder.ts";
 import { LogInspection } from "../../src/storage/log/inspection.ts";
 import { nameOf } from "../../src/storage/log/segments.ts";
 import { LogStorage } from "../../src/storage/log/storage.ts";
-import { encodeEntries } from "../../src/util/entry-codec.ts";
+import { encodeEntries } from "../../src/codec/log-entries.ts";
 import { FaultyDisk } from "../support/faulty-disk.ts";
 import { seededRandom } from "../support/random.ts";
 import { LogWorld, perform, steps, worlds } from "./log-world.ts";

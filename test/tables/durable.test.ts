@@ -20,7 +20,7 @@ import { fileStorage } from "../../src/storage/file-storage.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import { levelTables, LevelTableStore } from "../../src/tables/level.ts";
 import { memoryTables } from "../../src/tables/memory.ts";
-import { decode, encode } from "../../src/util/msgpack.ts";
+import { decode, encode } from "../../src/codec/msgpack.ts";
 import { command, identity, write } from "../storage/support.ts";
 import { numberCodec, TestDisk } from "./support.ts";
 

@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { KeyRange } from "../../src/interfaces/tables.ts";
 import { HashedRanges } from "../../src/tables/hashed-ranges.ts";
-import { compareText } from "../../src/util/text.ts";
+import { compareText } from "../../src/codec/text.ts";
 
 type Entries = readonly (readonly [string, number])[];
 

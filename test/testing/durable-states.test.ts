@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/client/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";

@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { MAX_LISTED_MEMBERS } from "../../src/core/founding.ts";
 import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../src/core/types.ts";
-import { encodedSize } from "../../src/util/entry-codec.ts";
+import { encodedSize } from "../../src/codec/log-entries.ts";
 import { frameOf, FrameParser } from "../../src/transport/frame.ts";
 import { decodeMessage, encodeMessage, isBulk } from "../../src/transport/messages.ts";
 import type { PeerMessage } from "../../src/interfaces/transport.ts";

@@ -3,7 +3,7 @@
 import { Calls } from "../../client/calls.ts";
 import { RaftClient } from "../../client/client.ts";
 import type { CallOptions, ClientOptions, ReadCallOptions } from "../../client/options.ts";
-import type { RemoteStatus } from "../../client/status.ts";
+import type { RemoteStatus } from "../../protocol/status.ts";
 import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
 import { throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";

@@ -12,7 +12,7 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
-import { compareText } from "../../util/text.ts";
+import { compareText } from "../../codec/text.ts";
 import { changesFrom, prefixRule } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import { detached } from "../protocol/plain.ts";

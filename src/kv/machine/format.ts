@@ -9,7 +9,7 @@
 import { RaftError } from "../../errors.ts";
 import type { LedCluster } from "../../interfaces/leader-task.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
-import { decode, encode, naturalFrom } from "../../util/msgpack.ts";
+import { decode, encode, naturalFrom } from "../../codec/msgpack.ts";
 import type { KvCommand } from "../protocol/commands.ts";
 
 /** Key of the only record. Without a record, the version is 1. */

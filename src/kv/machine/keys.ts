@@ -2,7 +2,7 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables, ValueCodec } from "../../interfaces/tables.ts";
-import { decode, encode } from "../../util/msgpack.ts";
+import { decode, encode } from "../../codec/msgpack.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
 import type { Expiry, KvOperation, RangeQuery } from "../protocol/keys.ts";

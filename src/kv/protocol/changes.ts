@@ -20,9 +20,9 @@ import {
   writeText,
   writeUint16,
   writeUint32,
-} from "../../util/bytes.ts";
+} from "../../codec/bytes.ts";
 import { integer, trueOrFalse } from "../../util/check-options.ts";
-import { malformed } from "../../util/msgpack.ts";
+import { malformed } from "../../codec/msgpack.ts";
 import { keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
 import type { KvValue } from "./values.ts";
 

@@ -14,10 +14,10 @@
 
 import { rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
-import { ByteReader, ByteWriter } from "../../util/bytes.ts";
+import { ByteReader, ByteWriter } from "../../codec/bytes.ts";
 import { integer } from "../../util/check-options.ts";
-import { decode, encode } from "../../util/msgpack.ts";
-import { pack, unpack } from "../../util/typed-rules.ts";
+import { decode, encode } from "../../codec/msgpack.ts";
+import { pack, unpack } from "../../codec/rules.ts";
 import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
 import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
 import { jobOperations } from "./job-operations.ts";

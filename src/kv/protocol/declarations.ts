@@ -6,8 +6,8 @@
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
 import { anything } from "../../util/check-options.ts";
 import type { Rule, Rules } from "../../util/check-options.ts";
-import { refined, variants } from "../../util/typed-rules.ts";
-import type { Accepted, Fields } from "../../util/typed-rules.ts";
+import { refined, variants } from "../../codec/rules.ts";
+import type { Accepted, Fields } from "../../codec/rules.ts";
 
 /** Everything that clients and members know about a command. */
 export interface Declaration<All extends Rules = Rules, Result = unknown> {

@@ -1,8 +1,8 @@
 /** The commands and queries for queues and workers. */
 
 import { integer, optional, trueOrFalse } from "../../util/check-options.ts";
-import { arrayOf, variants } from "../../util/typed-rules.ts";
-import type { Fields, Variant } from "../../util/typed-rules.ts";
+import { arrayOf, variants } from "../../codec/rules.ts";
+import type { Fields, Variant } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { dataRule, jobIdRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";

@@ -5,7 +5,7 @@ import { rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
 import { integer, must, optional, trueOrFalse, validateOptions } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
-import { fields, ruleOf, variants } from "../../util/typed-rules.ts";
+import { fields, ruleOf, variants } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { KvOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";

@@ -3,8 +3,8 @@
 import type { LogIndex } from "../../core/types.ts";
 import { integer, must, oneOf, optional, trueOrFalse } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
-import { fields } from "../../util/typed-rules.ts";
-import type { Fields } from "../../util/typed-rules.ts";
+import { fields } from "../../codec/rules.ts";
+import type { Fields } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { leaseRequest } from "./leases.ts";

@@ -2,7 +2,7 @@
 
 import type { ValueCodec } from "../../interfaces/tables.ts";
 import { isObject } from "../../util/check-options.ts";
-import { decode, encode } from "../../util/msgpack.ts";
+import { decode, encode } from "../../codec/msgpack.ts";
 
 /** Returns the codec of a table whose records are plain data. */
 export function plainCodec<Value>(): ValueCodec<Value> {

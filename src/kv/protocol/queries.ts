@@ -1,8 +1,8 @@
 /** All queries that members answer. A query is sent as it is, with the names of its fields. */
 
 import { rejection } from "../../errors.ts";
-import { variants } from "../../util/typed-rules.ts";
-import type { Variant } from "../../util/typed-rules.ts";
+import { variants } from "../../codec/rules.ts";
+import type { Variant } from "../../codec/rules.ts";
 import { changeQueries } from "./changes.ts";
 import type { ChangesAnswer } from "./changes.ts";
 import { jobQueries } from "./jobs.ts";

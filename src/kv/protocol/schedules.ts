@@ -1,8 +1,8 @@
 /** The commands for schedules and appointments. */
 
 import { integer, oneOf, optional } from "../../util/check-options.ts";
-import { arrayOf, fields } from "../../util/typed-rules.ts";
-import type { Fields } from "../../util/typed-rules.ts";
+import { arrayOf, fields } from "../../codec/rules.ts";
+import type { Fields } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { dataRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";

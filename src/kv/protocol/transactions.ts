@@ -2,7 +2,7 @@
 
 import { rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
-import { arrayOf, fields } from "../../util/typed-rules.ts";
+import { arrayOf, fields } from "../../codec/rules.ts";
 import { adviceIn, command, commandIn, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { jobOperations } from "./job-operations.ts";

@@ -8,7 +8,7 @@
  */
 
 import { crc32 } from "node:zlib";
-import { readUint32, writeUint32 } from "../../util/bytes.ts";
+import { readUint32, writeUint32 } from "../../codec/bytes.ts";
 
 export const BLOCK_HEADER_BYTES = 8;
 

@@ -3,7 +3,7 @@
 import type { Entry } from "../../core/types.ts";
 import { messageOf, RaftError } from "../../errors.ts";
 import type { EntryRange } from "../../interfaces/storage.ts";
-import { decodeEntries, encodedSize, verifyChecksums } from "../../util/entry-codec.ts";
+import { decodeEntries, encodedSize, verifyChecksums } from "../../codec/log-entries.ts";
 import { verify } from "../checks.ts";
 import type { EntryPlace } from "./entry-places.ts";
 import type { LogState } from "./log-state.ts";

@@ -12,8 +12,8 @@
 
 import { crc32 } from "node:zlib";
 import { RaftError } from "../../errors.ts";
-import { readInteger, readUint32, writeInteger, writeUint32 } from "../../util/bytes.ts";
-import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../util/msgpack.ts";
+import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "./block.ts";
 import type { Change } from "./changes.ts";
 

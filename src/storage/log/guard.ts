@@ -10,7 +10,7 @@
  * it. A slot is a block with [store id, number].
  */
 
-import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../util/msgpack.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { verify } from "../checks.ts";
 import { bodyIn, encodeBlock } from "./block.ts";
 import { publish, UNFINISHED, withFile } from "./folder.ts";

@@ -13,7 +13,7 @@ import type {
 } from "../../core/types.ts";
 import type { FoundingRecord } from "../../core/founding.ts";
 import { emptySnapshot } from "../../interfaces/storage.ts";
-import { decodeEntries, EntryHeads } from "../../util/entry-codec.ts";
+import { decodeEntries, EntryHeads } from "../../codec/log-entries.ts";
 import { assertContract } from "../checks.ts";
 import type { Change, Checkpoint, SnapshotMark } from "./changes.ts";
 import { EntryPlaces } from "./entry-places.ts";

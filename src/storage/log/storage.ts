@@ -11,7 +11,7 @@ import type {
   Storage,
   StorageIdentity,
 } from "../../interfaces/storage.ts";
-import { encodeEntries } from "../../util/entry-codec.ts";
+import { encodeEntries } from "../../codec/log-entries.ts";
 import { assertContract } from "../checks.ts";
 import { DiskMeter } from "./disk-meter.ts";
 import type { SpaceSettings } from "./disk-meter.ts";

@@ -3,8 +3,8 @@
  * and a script decides what happens to each command, so that a client meets any situation in any order.
  */
 
-import type { ClientHost } from "../../../src/client/server.ts";
-import type { RemoteStatus } from "../../../src/client/status.ts";
+import type { ClientHost } from "../../../src/server/server.ts";
+import type { RemoteStatus } from "../../../src/protocol/status.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
 import type { CompletionHandler } from "../../../src/interfaces/completion-handler.ts";
 import type {

@@ -1,7 +1,7 @@
 /** Encodes frames of requests independently of the client's code, including frames that no client would send. */
 
-import type { ClientRequest } from "../../../src/client/requests.ts";
-import { encode } from "../../../src/util/msgpack.ts";
+import type { ClientRequest } from "../../../src/protocol/requests.ts";
+import { encode } from "../../../src/codec/msgpack.ts";
 
 export interface RawRequest {
   readonly kind: number;

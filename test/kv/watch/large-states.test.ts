@@ -1,12 +1,12 @@
 /** Tests of a state that the client reads in several pages while it changes. */
 
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/client/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import type { KvEvent } from "../../../src/kv/client/watch.ts";
-import { compareText } from "../../../src/util/text.ts";
+import { compareText } from "../../../src/codec/text.ts";
 import { seededRandom } from "../../support/random.ts";
 import { outcome, setUp } from "../support/client.ts";
 import type { FakeCluster } from "../support/fake-cluster.ts";

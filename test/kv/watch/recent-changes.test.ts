@@ -6,7 +6,7 @@ import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../src/kv/protocol/changes.ts";
 import type { Changes, KvChange, Selection } from "../../../src/kv/protocol/changes.ts";
 import { RecentChanges } from "../../../src/kv/machine/watch/recent-changes.ts";
-import { readInteger } from "../../../src/util/bytes.ts";
+import { readInteger } from "../../../src/codec/bytes.ts";
 import { value as anyValue } from "../support/histories.ts";
 
 const ALL: Selection = { isPrefix: true, text: "" };

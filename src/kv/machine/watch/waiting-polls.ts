@@ -3,9 +3,9 @@
  * those that a change concerns does not depend on their number.
  */
 
-import { DeadlineTimer } from "../../../client/deadline-timer.ts";
-import { LinkedQueue } from "../../../client/linked-queue.ts";
-import type { Queued } from "../../../client/linked-queue.ts";
+import { DeadlineTimer } from "../../../interfaces/clock.ts";
+import { LinkedQueue } from "../../../util/linked-queue.ts";
+import type { Queued } from "../../../util/linked-queue.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
 import { Wait } from "../../../interfaces/waiting.ts";
 import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";

@@ -1,0 +1,131 @@
+/**
+ * Rules for nested data. The type of the data, its check and its encoding follow from its rules, so each field is declared once.
+ *
+ * This is no schema library, because the rules decide which commands are valid. That must not change with a dependency.
+ */
+
+import { messageOf } from "../errors.ts";
+import { anything, format, isObject, NO_PROBLEMS } from "../util/check-options.ts";
+import type { Rule, Rules } from "../util/check-options.ts";
+import { arrayFrom, malformed } from "./msgpack.ts";
+
+/** The type of the values that a rule accepts. */
+export type Accepted<Each> = Each extends Rule<infer Value> ? Value : never;
+
+/** The names of the rules that accept `undefined`. */
+type OptionalIn<All> = {
+  [Name in keyof All]: undefined extends Accepted<All[Name]> ? Name : never;
+}[keyof All];
+
+/** An object whose fields follow these rules. */
+export type Fields<All> = {
+  readonly [Name in keyof Omit<All, OptionalIn<All>>]: Accepted<All[Name]>;
+} & { readonly [Name in keyof Pick<All, OptionalIn<All>>]?: Accepted<All[Name]> };
+
+/** An object with one of the types in a table, and the fields of this type. */
+export type Variant<Table, Type extends keyof Table = keyof Table> = {
+  [Each in Type]: { readonly type: Each } & Fields<Table[Each]>;
+}[Type];
+
+/** Converts a valid value to the plain data that is sent or stored. Fields without a rule are left out. */
+export function pack(rule: Rule, value: unknown): unknown {
+  return value === undefined || rule.pack === undefined ? value : rule.pack(value);
+}
+
+/** Reverses `pack`. Throws `RAFT_BAD_FRAME` if the data has another form. The caller must then check the value with the rule. */
+export function unpack(rule: Rule, packed: unknown): unknown {
+  return packed === undefined || rule.unpack === undefined ? packed : rule.unpack(packed);
+}
+
+/** Requires an object with these fields. They are packed in this order. */
+export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
+  const entries = Object.entries(rules).map(([field, rule]) => ({ field, rule }));
+  const check = (name: string, value: unknown): readonly string[] => {
+    if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
+    for (const { field, rule } of entries) {
+      const problems = rule(field, value[field]);
+      if (problems.length > 0) return problems;
+    }
+    return NO_PROBLEMS;
+  };
+  return Object.assign(check, {
+    pack: (value: Record<string, unknown>) =>
+      entries.map(({ field, rule }) => pack(rule, value[field])),
+    unpack(packed: unknown) {
+      const values = arrayFrom(packed);
+      const value: Record<string, unknown> = {};
+      let at = 0;
+      for (const { field, rule } of entries) value[field] = unpack(rule, values[at++]);
+      if (at !== values.length) throw malformed("list of fields");
+      return value;
+    },
+  });
+}
+
+/** Requires an object whose `type` is in the table, with the fields of this type. */
+export function variants<Table extends Readonly<Record<string, Rules>>>(
+  table: Table,
+): Rule<Variant<Table>> {
+  const rules = new Map<unknown, Rule>();
+  for (const [type, each] of Object.entries(table))
+    rules.set(type, fields({ type: anything, ...each }));
+  const check = (name: string, value: unknown): readonly string[] => {
+    if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
+    const { type } = value;
+    return (
+      rules.get(type)?.(name, value) ?? [
+        `the type of ${name} must be one of ${Object.keys(table).join(", ")}, not ${format(type)}`,
+      ]
+    );
+  };
+  return Object.assign(check, {
+    pack: (value: { type: string }) => rules.get(value.type)?.pack?.(value),
+    unpack(packed: unknown) {
+      const rule = rules.get(arrayFrom(packed)[0]);
+      if (rule === undefined) throw malformed("type");
+      return unpack(rule, packed);
+    },
+  });
+}
+
+/** Requires a list of at most `max` items. A problem says which item has it. */
+export function arrayOf<Item>(rule: Rule<Item>, max: number): Rule<readonly Item[]> {
+  const check = (name: string, value: unknown): readonly string[] => {
+    if (!Array.isArray(value) || value.length > max)
+      return [`${name} must be a list of at most ${max} items, not ${format(value)}`];
+    for (let at = 0; at < value.length; at += 1) {
+      const problems = rule("the item", value[at]);
+      if (problems.length > 0) return [`${name}[${at}]: ${problems.join("; ")}`];
+    }
+    return NO_PROBLEMS;
+  };
+  return Object.assign(check, {
+    pack: (items: unknown[]) => items.map((item) => pack(rule, item)),
+    unpack: (packed: unknown) => arrayFrom(packed).map((item) => unpack(rule, item)),
+  });
+}
+
+/** Adds a check of several fields. `problemOf` only gets values that follow the rule. */
+export function refined<Value>(
+  rule: Rule<Value>,
+  problemOf: (value: Value) => string | undefined,
+): Rule<Value> {
+  const check: Rule = (name, value) => {
+    const problems = rule(name, value);
+    const problem = problems.length > 0 ? undefined : problemOf(value as Value);
+    return problem === undefined ? problems : [problem];
+  };
+  return Object.assign(check, rule);
+}
+
+/** Makes a rule from a function that throws an error for invalid values. */
+export function ruleOf<Value>(check: (value: unknown) => Value): Rule<Value> {
+  return (_, value) => {
+    try {
+      check(value);
+      return NO_PROBLEMS;
+    } catch (error) {
+      return [messageOf(error)];
+    }
+  };
+}

@@ -1,0 +1,252 @@
+/**
+ * Runs the founding protocol (`core/founding.ts`) while this member has no cluster: exchanges states with the listed members,
+ * writes the founding record, and passes the first configuration to the core. Once the member has a cluster, it only answers
+ * members that have none.
+ */
+
+import { forget, hear, nameOf, nextStep, recorded, startFounding } from "../../core/founding.ts";
+import type { Founding, FoundingRecord, FoundingState, FoundingStep } from "../../core/founding.ts";
+import { membersOf } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import type { RaftState } from "../../core/state.ts";
+import { messageOf } from "../../errors.ts";
+import { deadlineSignal } from "../../interfaces/clock.ts";
+import type { Timer } from "../../interfaces/clock.ts";
+import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
+import { randomId } from "../../util/random.ts";
+import { clusterUidOf, otherStateMachine } from "./admission.ts";
+import type { NodeContext } from "../context.ts";
+
+/** Number of election timeouts without a message after which a member counts as not running. */
+const SILENT_TIMEOUTS = 3;
+
+/** Number of election timeouts between two rounds of questions to the addresses in the option `join`. */
+const JOIN_INTERVAL = 10;
+
+export class Founder {
+  readonly #context: NodeContext;
+  #founding: Founding;
+  /** When each listed member was last heard from, by name. */
+  readonly #heardAt = new Map<string, number>();
+  /**
+   * `opened`: the node has not taken its first turn. `running`: the protocol goes on. `recording`: a record is being written.
+   * `ended`: the core has its first configuration, or receives it from a leader.
+   */
+  #stage: "opened" | "running" | "recording" | "ended" = "opened";
+  /** The cluster that is on disk, or `""`. */
+  #clusterUid = "";
+  #waitingFor: string | undefined;
+  /** The last refusal of each listed member that has not been heard from since, by name. */
+  readonly #refusals = new Map<string, string>();
+  #timer: Timer | undefined;
+  readonly #ended = new AbortController();
+
+  constructor(context: NodeContext, record: FoundingRecord | undefined) {
+    this.#context = context;
+    this.#founding = startFounding(context.raft.id, context.addresses, record);
+  }
+
+  /** Explains what the member waits for, if it has no cluster yet. */
+  get waitingFor(): string | undefined {
+    if (this.#waitingFor === undefined) return undefined;
+    const refusals = [...this.#refusals].map(
+      ([name, reason]) => `${name} has refused this member: ${reason}`,
+    );
+    return refusals.length > 0 ? refusals.join("; ") : this.#waitingFor;
+  }
+
+  /** Notes that a listed member refuses this one, so that the operator is not told to start it. */
+  onRefused(name: string, reason: string): void {
+    if (this.#founding.addresses.has(name)) this.#refusals.set(name, reason);
+  }
+
+  stop(): void {
+    this.#stage = "ended";
+    this.#timer?.cancel();
+    this.#ended.abort();
+  }
+
+  /** Starts or ends the protocol, depending on the state of the core. Call it before the messages of a turn are sent. */
+  onTurn(state: Readonly<RaftState>): void {
+    if (this.#clusterUid !== "") return;
+    if (state.log.lastIndex === 0) {
+      if (this.#stage === "opened") this.#start();
+      return;
+    }
+    if (this.#stage === "opened") this.#warnOfOtherMembers(state);
+    this.stop();
+    this.#waitingFor = undefined;
+    this.#clusterUid = clusterUidOf(state);
+    // Prepared members ignore vote requests until they know that their cluster was founded.
+    if (this.#clusterUid !== "") this.#sendToAll();
+  }
+
+  /** Handles the state of another member. */
+  receive({ from, state }: FoundingMessage): void {
+    if (this.#clusterUid !== "") {
+      if (state.clusterUid === "") this.#send(from);
+      return;
+    }
+    if (this.#stage === "ended" || state.id !== from) return;
+    const name = nameOf(from);
+    this.#refusals.delete(name);
+    const known = this.#founding.heard.get(name);
+    // Two processes have this name, and would replace each other's state all the time. The one with a cluster counts while it runs.
+    const isOther = known !== undefined && known.id !== from;
+    if (isOther && known.clusterUid !== "" && state.clusterUid === "") return;
+    const isNew = known === undefined;
+    this.#founding = hear(this.#founding, state);
+    // The other member may have started just now and missed earlier messages. If only its own list names both members, it has
+    // to learn that the lists differ. A member with a cluster answers by itself, and would do so again and again.
+    if (isNew && state.clusterUid === "" && state.names.includes(this.#context.name))
+      this.#send(from);
+    if (!this.#founding.heard.has(name)) return;
+    this.#heardAt.set(name, this.#context.clock.now());
+    this.#advance();
+  }
+
+  /**
+   * Whether the core may handle this message of another member. While a founding record is on disk, it must not: its entry 1
+   * would be missing, or another cluster than the recorded one could take over this disk. Messages before the first turn are
+   * lost.
+   */
+  allows(message: Exclude<PeerMessage, FoundingMessage>): boolean {
+    if (this.#stage === "ended") return true;
+    if (this.#stage !== "running" || this.#founding.own.record !== undefined) return false;
+    // A cluster has admitted this store and sends its log.
+    if (message.type === "AppendEntries" || message.type === "SnapshotChunk") this.stop();
+    return true;
+  }
+
+  #start(): void {
+    this.#stage = "running";
+    const { size } = this.#founding.addresses;
+    if (size === 0) this.#askForCluster();
+    else if (size === 1) this.#advance();
+    else this.#tick();
+  }
+
+  /**
+   * Warns if the members in the options are not those of the cluster. If members are missing there, and this member lost its
+   * disk, it would found a new cluster without asking them. If there are others, the disk may belong to another cluster.
+   */
+  #warnOfOtherMembers(state: Readonly<RaftState>): void {
+    const { addresses, logger } = this.#context;
+    if (addresses.size === 0) return;
+    const names = membersOf(configurationOf(state)).map(({ id }) => nameOf(id));
+    const missing = names.filter((name) => !addresses.has(name)).join(", ");
+    if (missing !== "")
+      logger.warn(`the option members lacks ${missing}: add all members of the cluster`);
+    const others = [...addresses.keys()].filter((name) => !names.includes(name)).join(", ");
+    if (others === "") return;
+    logger.warn(
+      `the option members has ${others}, but the cluster in this member's storage consists of ${names.join(", ")}: ` +
+        `add ${others} to it, or correct the option or the storage`,
+    );
+  }
+
+  /** Sends this member's state again, and forgets members that no longer respond. */
+  #tick(): void {
+    const { clock, raft } = this.#context;
+    for (const [name, heardAt] of this.#heardAt) {
+      if (clock.now() - heardAt < SILENT_TIMEOUTS * raft.electionTimeoutMs) continue;
+      this.#heardAt.delete(name);
+      this.#founding = forget(this.#founding, name);
+    }
+    this.#sendToAll();
+    this.#advance();
+    if (this.#stage === "ended") return;
+    this.#timer = clock.setTimer(raft.heartbeatIntervalMs, () => this.#tick());
+  }
+
+  #advance(): void {
+    if (this.#stage !== "running") return;
+    const { announcedAddress, random, report, track } = this.#context;
+    const step = nextStep(this.#founding, () => randomId(random), announcedAddress);
+    switch (step.type) {
+      case "record":
+        this.#stage = "recording";
+        return track(this.#record(step.record));
+      case "found":
+        this.stop();
+        return report({ type: "found", configuration: step.configuration });
+      case "wait":
+        return this.#wait(step);
+    }
+  }
+
+  async #record(record: FoundingRecord): Promise<void> {
+    await this.#context.storage.recordFounding(record);
+    if (this.#stage !== "recording") return;
+    this.#stage = "running";
+    this.#founding = recorded(this.#founding, record);
+    this.#sendToAll();
+    this.#advance();
+  }
+
+  #wait({ reason, text }: Pick<FoundingStep & { type: "wait" }, "reason" | "text">): void {
+    if (text === this.#waitingFor) return;
+    this.#waitingFor = text;
+    const { logger } = this.#context;
+    if (reason === "members") logger.info(`waits: ${text}`);
+    else if (reason === "lists") logger.warn(`RAFT_WRONG_MEMBERS: ${text}`);
+    else logger.warn(`waits: ${text}`);
+  }
+
+  /**
+   * Finds out from the addresses in the option `join` which cluster must add this member, and repeats that at intervals. This
+   * member then connects to the cluster, which so learns its address, also if that has changed since the cluster began to add it.
+   */
+  #askForCluster(): void {
+    const { clock, raft, track } = this.#context;
+    const ask = async (): Promise<void> => {
+      const text = await this.#clusterToJoin();
+      if (this.#stage !== "running") return;
+      this.#wait({ reason: "admission", text });
+      const delayMs = JOIN_INTERVAL * raft.electionTimeoutMs;
+      this.#timer = clock.setTimer(delayMs, () => this.#askForCluster());
+    };
+    track(ask());
+  }
+
+  async #clusterToJoin(): Promise<string> {
+    const { address, clock, join, name, onPeer, raft, stateMachineName, transport } = this.#context;
+    const problems: string[] = [];
+    let found: PeerIdentity | undefined;
+    for (const target of join) {
+      const deadline = deadlineSignal(clock, 2 * raft.electionTimeoutMs, this.#ended.signal);
+      try {
+        const peer = await transport.identify(target, deadline.signal);
+        const mismatch = otherStateMachine({ name, address, stateMachine: stateMachineName }, peer);
+        if (mismatch !== undefined) {
+          problems.push(mismatch.reason);
+          continue;
+        }
+        // A member without a cluster may be added together with this one, and may have moved since.
+        onPeer(peer);
+        if (peer.clusterUid === "") problems.push(`${peer.name} at ${target} has no cluster yet`);
+        else found ??= peer;
+      } catch (error) {
+        problems.push(`${target} cannot be asked for its cluster: ${messageOf(error)}`);
+      } finally {
+        deadline.dispose();
+      }
+    }
+    return found === undefined
+      ? problems.join(", ")
+      : `add ${name} at ${address} to the cluster of ${found.name}`;
+  }
+
+  #sendToAll(): void {
+    const self = nameOf(this.#context.raft.id);
+    for (const name of this.#founding.addresses.keys()) if (name !== self) this.#send(name);
+  }
+
+  #send(to: string): void {
+    // Until the storage has answered, it is unknown which record is on the disk.
+    if (this.#stage === "recording") return;
+    const { raft, transport } = this.#context;
+    const state: FoundingState = { ...this.#founding.own, clusterUid: this.#clusterUid };
+    transport.send({ type: "Founding", from: raft.id, to, state });
+  }
+}

@@ -1,0 +1,253 @@
+/**
+ * Names and addresses. The core knows a member by its id, which is the name and the start of the store id. People and
+ * programs know it by its name.
+ */
+
+import { nameOf } from "../../core/founding.ts";
+import { configurationsSince, isVoter, membersOf } from "../../core/membership.ts";
+import type { Obstacle } from "../../core/change.ts";
+import type { Configurations } from "../../core/membership.ts";
+import type { Leadership, RaftState } from "../../core/state.ts";
+import type { PeerStatus } from "../../core/status.ts";
+import type { Configuration, Member, MembershipChange, NodeId } from "../../core/types.ts";
+import type { LeaderHint } from "../../errors.ts";
+import type { MemberStatus } from "../../interfaces/members.ts";
+import type { Peer, PeerIdentity } from "../../interfaces/transport.ts";
+
+/** Maximum number of members whose announcements are kept. */
+const MAX_ANNOUNCED = 256;
+
+/** Returns the id of the member `name` with this store. */
+export function idOf(name: string, storeId: string): NodeId {
+  return `${name}/${storeId.slice(0, 8)}`;
+}
+
+/** This member. */
+type Self = Member & Pick<PeerIdentity, "formatVersion">;
+
+/** The last introduction of a member. */
+interface Announcement {
+  readonly peer: PeerIdentity;
+  /** The address of the member in the log at that time. `undefined` if the log did not contain the member. */
+  readonly logged: string | undefined;
+}
+
+/**
+ * The known addresses of all members. Addresses are only hints, so all of them are tried: first the one that the member has
+ * announced last, then the one in the options of this member, then the one in the log.
+ */
+export class Members {
+  /** Increases when the members or their addresses may have changed. */
+  version = 0;
+  readonly #self: Self;
+  /** The addresses in the options, by name. */
+  readonly #configured: ReadonlyMap<string, string>;
+  readonly #announced = new Map<NodeId, Announcement>();
+  /** The introductions that this member has noted. */
+  readonly #introductions = new WeakSet<PeerIdentity>();
+  readonly #electionTimeoutMs: number;
+  /** The configurations whose members take part in decisions: the last committed one, and all later ones. */
+  #current: Configurations = [];
+  /** Earlier configurations. Members that are only in these have just been removed. */
+  #former: Configurations = [];
+  #forgetAt = Infinity;
+  #isAnnounced = false;
+
+  /** `configured`: the addresses in the options of this member, by name. */
+  constructor(self: Self, configured: ReadonlyMap<string, string>, electionTimeoutMs: number) {
+    this.#self = self;
+    this.#configured = configured;
+    this.#electionTimeoutMs = electionTimeoutMs;
+  }
+
+  /** Notes the configurations after a turn. Returns whether `peers` may have changed since the last call. */
+  onTurn(state: Readonly<RaftState>): boolean {
+    const isChanged = this.#onConfigurations(state) || this.#isAnnounced;
+    this.#isAnnounced = false;
+    if (isChanged) this.version += 1;
+    return isChanged;
+  }
+
+  #onConfigurations({ configurations, commitIndex, now }: Readonly<RaftState>): boolean {
+    const current = configurationsSince(configurations, commitIndex);
+    const isSame =
+      current.length === this.#current.length &&
+      current.every((each, at) => each === this.#current[at]);
+    if (isSame && now < this.#forgetAt) return false;
+    this.#former = isSame ? [] : [...this.#former, ...this.#current];
+    this.#forgetAt = isSame ? Infinity : now + this.#electionTimeoutMs;
+    this.#current = current;
+    return true;
+  }
+
+  /**
+   * Notes the address and the format version that a peer has announced. Returns whether one of them is new. `configuration` is the one
+   * in force.
+   */
+  announce(peer: PeerIdentity, configuration: Configuration): boolean {
+    const { nodeId, address, formatVersion } = peer;
+    const known = this.#announced.get(nodeId);
+    // A transport repeats the introduction of each open connection, but the peer may have moved since.
+    if (known !== undefined && this.#introductions.has(peer)) return false;
+    this.#introductions.add(peer);
+    this.#announced.delete(nodeId);
+    this.#announced.set(nodeId, { peer, logged: loggedAddress(nodeId, configuration) });
+    const [oldest] = this.#announced.keys();
+    if (this.#announced.size > MAX_ANNOUNCED && oldest !== undefined)
+      this.#announced.delete(oldest);
+    if (known?.peer.address === address && known.peer.formatVersion === formatVersion) return false;
+    this.#isAnnounced = true;
+    return true;
+  }
+
+  /** Returns the address that a member has announced last, if any. */
+  announcedAddress(id: NodeId): string | undefined {
+    return this.#announced.get(id)?.peer.address;
+  }
+
+  /**
+   * Returns the addresses that the leader, which is this member, writes to the log with the next change: its own, and the newest ones
+   * of members that have announced theirs. `peers` is what the leader knows about the others.
+   */
+  addresses(
+    configuration: Configuration,
+    peers: readonly PeerStatus[],
+  ): ReadonlyMap<NodeId, string> {
+    const announced = membersOf(configuration).filter(({ id }) => this.#announced.has(id));
+    const newest = announced.map(
+      ({ id, address }) => [id, this.addressOf(id, configuration, peers) ?? address] as const,
+    );
+    return new Map([...newest, [this.#self.id, this.#self.address]]);
+  }
+
+  /**
+   * Returns the newest known address of a member, or `undefined` if none is known. An announced address counts if the member has
+   * responded to this leader, or if the log still has the same address as at the time of the announcement. Otherwise, another leader
+   * may have learned a newer one.
+   */
+  addressOf(
+    id: NodeId,
+    configuration: Configuration,
+    peers: readonly PeerStatus[],
+  ): string | undefined {
+    const announced = this.#announced.get(id);
+    const logged = loggedAddress(id, configuration);
+    const responds = peers.some((peer) => peer.id === id && peer.lastHeardMs !== undefined);
+    return announced === undefined || responds || announced.logged === logged
+      ? this.hint(id, configuration)?.address
+      : logged;
+  }
+
+  /**
+   * Returns the lowest format version that the leader, which is this member, and all members to which it replicates support.
+   * `undefined` if one of them has not introduced itself to this member.
+   */
+  lowestFormatVersion({ progress }: Leadership): number | undefined {
+    const versions = [...progress.keys()].map((id) => this.#announced.get(id)?.peer.formatVersion);
+    return versions.every((version) => version !== undefined)
+      ? Math.min(this.#self.formatVersion, ...versions)
+      : undefined;
+  }
+
+  /**
+   * Returns the members to which this one keeps a connection: those in its log. If the log is empty, these are the members in its
+   * options and those that have introduced themselves. A removed member stays in the list for an election timeout, so that it
+   * learns of its removal. Another member of the same name is in the list while one of them replaces the other.
+   */
+  peers(): readonly Peer[] {
+    const peers = new Map<string, string[]>();
+    const add = (name: string, address: string | undefined): void => {
+      const addresses = peers.get(name) ?? [];
+      peers.set(name, addresses);
+      if (address !== undefined && !addresses.includes(address)) addresses.push(address);
+    };
+    // The last configuration comes first, because its addresses are the newest in the log.
+    const logged = [...this.#former, ...this.#current]
+      .toReversed()
+      .flatMap(({ configuration }) => membersOf(configuration));
+    // A new disk that replaces the old one at the same address finds only itself there.
+    const { id: self, address: here } = this.#self;
+    const others = logged.filter(({ id, address }) => id !== self && address !== here);
+    for (const { id } of others) add(nameOf(id), this.#announced.get(id)?.peer.address);
+    for (const { id } of others) add(nameOf(id), this.#configuredFor(id));
+    for (const { id, address } of others) add(nameOf(id), address);
+    if (logged.length === 0) {
+      for (const [name, address] of this.#configured) if (name !== nameOf(self)) add(name, address);
+      for (const [id, { peer }] of this.#announced) if (id !== self) add(nameOf(id), peer.address);
+    }
+    return [...peers].map(([name, addresses]) => ({ name, addresses }));
+  }
+
+  /**
+   * Returns the name of the leader and its address, or `undefined` if no address is known. The leader is in contact with this member,
+   * so the address that it has announced is its current one.
+   */
+  hint(id: NodeId | undefined, configuration: Configuration): LeaderHint | undefined {
+    if (id === undefined) return undefined;
+    const address =
+      this.#announced.get(id)?.peer.address ??
+      this.#configuredFor(id) ??
+      loggedAddress(id, configuration);
+    return address === undefined ? undefined : { id: nameOf(id), address };
+  }
+
+  /** The options give the address of this member, not that of another one with the same name. */
+  #configuredFor(id: NodeId): string | undefined {
+    const name = nameOf(id);
+    const isNamesake = name === nameOf(this.#self.id) && id !== this.#self.id;
+    return isNamesake ? undefined : this.#configured.get(name);
+  }
+
+  /** Describes the members of a configuration for users. `peers` is what the leader knows about the others. */
+  list(
+    configuration: Configuration,
+    peers: readonly PeerStatus[],
+    spaceOf?: (id: NodeId) => MemberStatus["space"],
+  ): readonly MemberStatus[] {
+    return membersOf(configuration).map(({ id, address }) => {
+      const peer = peers.find((each) => each.id === id);
+      return {
+        id: nameOf(id),
+        storeId: id.slice(nameOf(id).length + 1),
+        address: this.addressOf(id, configuration, peers) ?? address,
+        learner: !isVoter(configuration, id),
+        entriesBehind: peer?.entriesBehind,
+        lastHeardMs: peer?.lastHeardMs,
+        stalled: peer?.stalled ?? false,
+        space: spaceOf?.(id),
+      };
+    });
+  }
+}
+
+function loggedAddress(id: NodeId, configuration: Configuration): string | undefined {
+  return membersOf(configuration).find((member) => member.id === id)?.address;
+}
+
+/** Describes a change of the members for an operator, for example `add n4, remove n3`. */
+export function describeChange({ add, remove }: MembershipChange): string {
+  return [
+    ...add.map(
+      ({ member, learner }) => `add ${nameOf(member.id)}${learner ? " as a learner" : ""}`,
+    ),
+    ...remove.map((id) => `remove ${nameOf(id)}`),
+  ].join(", ");
+}
+
+/** Explains to an operator why a change of the members does not go on. */
+export function describeObstacle(obstacle: Obstacle): string {
+  switch (obstacle.type) {
+    case "commit":
+      return `a majority has not stored entry ${obstacle.index} yet`;
+    case "catch-up":
+      return `${namesOf(obstacle.members)} must first receive the log`;
+    case "silence":
+      return `too few of the new voters respond: start ${namesOf(obstacle.members)}`;
+    case "transfer":
+      return "the leadership is being transferred";
+  }
+}
+
+function namesOf(ids: readonly NodeId[]): string {
+  return ids.map(nameOf).join(", ");
+}

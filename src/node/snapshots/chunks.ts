@@ -1,0 +1,55 @@
+/** Reads the state of a state machine, in chunks of the size that storages keep. */
+
+import type { StateMachine } from "../../interfaces/state-machine.ts";
+import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
+
+/** Initial size of the buffer for a chunk. It grows if necessary, because many snapshots are small. */
+const FIRST_CHUNK_BYTES = 4096;
+
+/** Yields what `snapshot` yields. Throws a `TypeError` if that is not bytes. */
+export async function* bytesOf(
+  machine: Pick<StateMachine, "snapshot">,
+): AsyncGenerator<Uint8Array> {
+  for await (const bytes of machine.snapshot()) {
+    // Other values may have no length. They would be ignored, and the log would be compacted although the snapshot is
+    // incomplete.
+    if (!(bytes instanceof Uint8Array)) {
+      const kind = Object.prototype.toString.call(bytes).slice("[object ".length, -1);
+      throw new TypeError(`snapshot() must yield Uint8Array, got ${kind}: encode it first`);
+    }
+    yield bytes;
+  }
+}
+
+/**
+ * Combines or splits the bytes of `source` into chunks of the maximum size. Yields at least one chunk, which is empty if there
+ * are no bytes. Requests the first bytes as soon as its first chunk is requested.
+ */
+export async function* inChunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let chunk = Buffer.allocUnsafeSlow(FIRST_CHUNK_BYTES);
+  let size = 0;
+  let hasYielded = false;
+  for await (const bytes of source) {
+    for (let offset = 0; offset < bytes.length;) {
+      // Copies the bytes before it requests the next ones, because the state machine may reuse its buffer.
+      const part = bytes.subarray(offset, offset + MAX_CHUNK_BYTES - size);
+      if (size + part.length > chunk.length) chunk = enlarged(chunk, size + part.length);
+      chunk.set(part, size);
+      size += part.length;
+      offset += part.length;
+      if (size < MAX_CHUNK_BYTES) continue;
+      yield chunk;
+      hasYielded = true;
+      chunk = Buffer.allocUnsafeSlow(MAX_CHUNK_BYTES);
+      size = 0;
+    }
+  }
+  if (size > 0 || !hasYielded) yield Buffer.from(chunk.subarray(0, size));
+}
+
+/** Copies the chunk to a buffer with room for twice the needed bytes, but at most for the maximum chunk size. */
+function enlarged(chunk: Uint8Array, needed: number): Buffer<ArrayBuffer> {
+  const larger = Buffer.allocUnsafeSlow(Math.min(2 * needed, MAX_CHUNK_BYTES));
+  larger.set(chunk);
+  return larger;
+}

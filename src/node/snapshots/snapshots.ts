@@ -1,0 +1,345 @@
+/** Takes, sends, receives and drops a node's snapshots. The core decides which one is current. */
+
+import type { InstallSnapshot } from "../../core/message.ts";
+import type { SendSnapshot } from "../../core/ready.ts";
+import { isTermDurable } from "../../core/durability.ts";
+import { termAt } from "../../core/log.ts";
+import { configurationAt } from "../../core/membership.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { Entry, LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
+import type {
+  SnapshotChunk,
+  SnapshotChunkResponse,
+  StateRequest,
+} from "../../interfaces/transport.ts";
+import type { ReceivedState } from "../applier.ts";
+import { snapshotChannel } from "../../util/channels.ts";
+import { storedChunks } from "./chunk-source.ts";
+import type { ChunkSource } from "./chunk-source.ts";
+import type { NodeContext } from "../context.ts";
+import { LostState } from "./lost-state.ts";
+import { SnapshotReceiver } from "./receiver.ts";
+import { SnapshotSender } from "./sender.ts";
+import { snapshotId, SnapshotTaker } from "./taker.ts";
+
+/** Compaction keeps entries for a follower until the log has grown by so many times the size of the follower's snapshot. */
+const MAX_KEPT_SIZES = 4;
+
+/** Number of a chunk that no snapshot has. */
+const NO_CHUNK = 2 ** 50;
+
+/** A snapshot that is being sent to another member. */
+interface Transfer {
+  readonly peer: NodeId;
+  readonly term: Term;
+  /** The request of the core. `undefined` if the other member has lost its state and has asked for it. */
+  readonly request: SendSnapshot | undefined;
+  /** `undefined` until the state is captured. */
+  sender: SnapshotSender | undefined;
+  /** Whether the other member has no room. Nothing is captured then, because a captured state keeps deleted data on this disk. */
+  readonly isPostponed: boolean;
+}
+
+/** A follower that needs the entries after a snapshot. */
+interface Latecomer {
+  readonly sender: SnapshotSender;
+  /** Size in bytes that the log had when the transfer of the snapshot began. */
+  readonly logBytes: number;
+}
+
+export class Snapshots {
+  readonly #context: NodeContext;
+  readonly #taker: SnapshotTaker;
+  readonly #receiver: SnapshotReceiver;
+  readonly #transfers = new Map<NodeId, Transfer>();
+  /** The followers that get a snapshot or have got one, until they have caught up. */
+  readonly #latecomers = new Map<NodeId, Latecomer>();
+  readonly #lostState: LostState;
+  /**
+   * Complete snapshots in the storage. A new one is added when it is reported to the core. `settle` runs at the end of the
+   * next turn, when the core has decided about it.
+   */
+  readonly #kept = new Set<string>();
+  /** The snapshot that is current on disk, then those that the storage is making current, oldest first. */
+  readonly #current: string[];
+  /** The last applied entry. */
+  #applied: { readonly index: LogIndex; readonly time: number } = { index: 0, time: 0 };
+  /** The snapshot that the state machine is restoring. */
+  #restoring: string | undefined;
+  /** The last snapshot that was received completely. */
+  #receivedId: string | undefined;
+
+  constructor(context: NodeContext, { id }: SnapshotMeta) {
+    this.#context = context;
+    this.#current = [id];
+    this.#kept.add(id);
+    this.#taker = new SnapshotTaker(context);
+    this.#lostState = new LostState(context);
+    this.#receiver = new SnapshotReceiver(context, {
+      onComplete: (message) => this.#onComplete(message),
+      drop: (dropped) => this.#drop(dropped),
+      hasRoomFor: (bytes) => context.space.canReceive(bytes),
+    });
+  }
+
+  /** Explains what the member waits for, if its state is lost. */
+  get waitingFor(): string | undefined {
+    return this.#lostState.waitingFor;
+  }
+
+  /** Cluster time of the last applied entry, in milliseconds. */
+  get appliedTime(): number {
+    return this.#applied.time;
+  }
+
+  /** See `SnapshotTaker.pause`. */
+  get pause(): Promise<unknown> | undefined {
+    return this.#taker.pause;
+  }
+
+  /** Receives the state of another member (see `LostState`). */
+  receiveState(minIndex: LogIndex, state: Readonly<RaftState>): Promise<ReceivedState | undefined> {
+    return this.#lostState.receive(minIndex, state);
+  }
+
+  onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
+    if (this.#lostState.wants(message.snapshot)) return this.#receiver.onChunk(message);
+    // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
+    // sending its state, although this one has received it from another member.
+    if (message.from !== state.leader || message.term !== state.currentTerm)
+      return state.leader === undefined ? undefined : this.#refuse(message);
+    if (message.snapshot.lastIncluded.index > state.commitIndex)
+      return this.#receiver.onChunk(message);
+    // This member has all these entries. The core tells the leader, and no chunk is needed.
+    this.#refuse(message);
+    const { from, to, term, snapshot } = message;
+    this.#context.deliver({ type: "InstallSnapshot", from, to, term, snapshot });
+  }
+
+  /** Tells the sender to stop, because its snapshot is not needed. */
+  #refuse({ from, to, term, snapshot }: SnapshotChunk): void {
+    const message = { type: "SnapshotChunkResponse", from: to, to: from, term } as const;
+    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: NO_CHUNK });
+  }
+
+  onChunkResponse(message: SnapshotChunkResponse): void {
+    this.#transfers.get(message.from)?.sender?.onResponse(message);
+  }
+
+  /**
+   * Sends the snapshot of the core, or the current state if that is on disk: then snapshots have no chunks. The current state is at
+   * least as new as the snapshot.
+   */
+  send(request: SendSnapshot): void {
+    const { stateMachine, storage } = this.#context;
+    const source =
+      stateMachine.durable === undefined ? storedChunks(storage, request.snapshot) : undefined;
+    this.#begin(request, request, source);
+  }
+
+  /** Sends the current state to a member that has lost its own. */
+  onStateRequest({ from, minIndex }: StateRequest, state: Readonly<RaftState>): void {
+    this.#lostState.onRequest(from, state);
+    const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
+    if (isPossible && !this.#transfers.has(from))
+      this.#begin({ peer: from, term: state.currentTerm }, undefined, undefined);
+  }
+
+  /** The state machine starts to restore this snapshot. */
+  onRestoring(id: string): void {
+    this.#restoring = id;
+    this.#taker.onRestoring();
+    // Their captured states end now.
+    for (const transfer of this.#transfers.values()) this.#end(transfer);
+  }
+
+  onRestored(index: LogIndex, time: number): void {
+    this.#restoring = undefined;
+    this.#applied = { index, time };
+    this.#taker.onRestored(index);
+    this.#publish("restored", index);
+  }
+
+  /** Describes the state at `lastApplied`. Returns `undefined` if `index` is another one. */
+  describe(
+    index: LogIndex,
+    { configurations, log }: Readonly<RaftState>,
+  ): SnapshotMeta | undefined {
+    const term = termAt(log, index);
+    if (term === undefined || index !== this.#applied.index) return undefined;
+    return {
+      id: snapshotId(index, this.#context),
+      lastIncluded: { term, index },
+      time: this.#applied.time,
+      configuration: configurationAt(configurations, index),
+    };
+  }
+
+  /**
+   * Takes a snapshot if one is due. Call it after each `apply`, before the next one. `stateIndex` is the last index in the state
+   * machine.
+   */
+  onApplied(entries: readonly Entry[], stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    this.#applied = entries.at(-1) ?? this.#applied;
+    this.#taker.onApplied(entries);
+    if (entries.length > 0) this.#takeIfDue(stateIndex, state);
+  }
+
+  /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
+  onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
+    if (this.#context.space.isMeasured && isCurrent) this.#takeIfDue(stateIndex, state);
+  }
+
+  /** Whether a snapshot of another member takes up space next to the state of this one. */
+  isReceiving({ snapshot }: Readonly<RaftState>): boolean {
+    const isDurable = this.#context.stateMachine.durable !== undefined;
+    // Until the next flush, the storage keeps the chunks.
+    return this.#receiver.isBusy || (isDurable && snapshot.id === this.#receivedId);
+  }
+
+  /** Whether the disk has room for the state in the last received snapshot. After a restart, it can be as large as the folder. */
+  get hasRoomToRestore(): boolean {
+    const usage = this.#context.storage.diskUsage;
+    const bytes = this.#receiver.receivedBytes || (usage?.usedBytes ?? 0);
+    return usage === undefined || usage.freeBytes > bytes + usage.reserveBytes / 2;
+  }
+
+  #takeIfDue(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    const taking = this.#taker.takeIfDue(this.#applied, stateIndex, (cut) =>
+      this.#keepFor(state, cut),
+    );
+    if (taking === undefined) return;
+    const { track, report } = this.#context;
+    const reported = taking.then((input) => {
+      if (input === undefined) return;
+      this.#kept.add(input.id);
+      this.#publish("taken", input.index);
+      report(input);
+    });
+    track(reported);
+  }
+
+  /** The storage was asked to make this snapshot current. */
+  onSwitching(id: string): void {
+    this.#current.push(id);
+  }
+
+  /** This snapshot is current on disk. All earlier requests are done, too. */
+  onSwitched(id: string): void {
+    // A later request may have been done first. Then `id` is no longer in the list, and nothing is removed.
+    this.#current.splice(0, this.#current.indexOf(id));
+  }
+
+  /** Ends transfers that the core no longer needs, and drops unused snapshots. Call it at the end of each turn. */
+  settle(state: Readonly<RaftState>): void {
+    for (const transfer of this.#transfers.values()) {
+      const { peer, term, request } = transfer;
+      const wanted = state.leadership?.progress.get(peer)?.snapshot;
+      const isWanted =
+        request === undefined ? term === state.currentTerm : wanted?.id === request.snapshot.id;
+      if (!isWanted || transfer.isPostponed !== this.#context.space.refusesSnapshots(peer))
+        this.#end(transfer);
+    }
+    this.#lostState.onTurn(state);
+    if (this.waitingFor === undefined) this.#receiver.settle(state.commitIndex);
+    for (const id of this.#kept) {
+      if (id === state.snapshot.id || this.#isInUse(id)) continue;
+      this.#kept.delete(id);
+      this.#receiver.forget(id);
+      if (id !== "") this.#drop(id);
+    }
+  }
+
+  stop(): void {
+    this.#taker.stop();
+    this.#lostState.stop();
+    for (const transfer of this.#transfers.values()) this.#end(transfer);
+  }
+
+  /** Begins a transfer in place of an earlier one. Without a source, it first captures the state. */
+  #begin(
+    { peer, term }: { readonly peer: NodeId; readonly term: Term },
+    request: SendSnapshot | undefined,
+    source: ChunkSource | undefined,
+  ): void {
+    const former = this.#transfers.get(peer);
+    const isPostponed = this.#context.space.refusesSnapshots(peer);
+    const transfer: Transfer = { peer, term, request, sender: undefined, isPostponed };
+    // Replaced first, so that its end is not reported: the core has just asked for another snapshot.
+    this.#transfers.set(peer, transfer);
+    former?.sender?.end(false);
+    if (isPostponed) return source?.close();
+    const start = (found: ChunkSource | undefined): void => {
+      if (this.#transfers.get(peer) !== transfer) return found?.close();
+      if (found === undefined) return this.#onEnd(transfer, false);
+      transfer.sender = new SnapshotSender(
+        { peer, term, source: found },
+        this.#context,
+        (delivered) => this.#onEnd(transfer, delivered),
+      );
+      if (request === undefined) return;
+      const { logBytes } = this.#taker;
+      this.#latecomers.set(peer, { sender: transfer.sender, logBytes });
+    };
+    if (source === undefined) this.#context.track(this.#context.captureState().then(start));
+    else start(source);
+  }
+
+  #onComplete(message: InstallSnapshot): void {
+    const { snapshot } = message;
+    this.#kept.add(snapshot.id);
+    this.#receivedId = snapshot.id;
+    if (!this.#lostState.wants(snapshot)) return this.#context.report({ type: "message", message });
+    // Not for the core: the sender need not be the leader.
+    this.#restoring = snapshot.id;
+    this.#lostState.onComplete(snapshot);
+  }
+
+  #end(transfer: Transfer): void {
+    if (transfer.sender === undefined) this.#onEnd(transfer, false);
+    else transfer.sender.end(false);
+  }
+
+  #onEnd(transfer: Transfer, delivered: boolean): void {
+    const { peer, request } = transfer;
+    if (this.#transfers.get(peer) !== transfer) return;
+    this.#transfers.delete(peer);
+    if (request === undefined) return;
+    this.#context.report({ type: "snapshotSent", peer, id: request.snapshot.id, delivered });
+  }
+
+  #publish(type: "taken" | "restored", index: LogIndex): void {
+    if (!snapshotChannel.hasSubscribers) return;
+    snapshotChannel.publish({ member: this.#context.name, type, index });
+  }
+
+  /** Whether a snapshot is current on disk, about to be, or being read. */
+  #isInUse(id: string): boolean {
+    return (
+      id === this.#restoring ||
+      this.#current.includes(id) ||
+      [...this.#transfers.values()].some(({ sender }) => sender?.id === id)
+    );
+  }
+
+  #drop(id: string): void {
+    this.#context.track(this.#context.storage.dropSnapshot(id));
+  }
+
+  /**
+   * Returns the last index up to which the log can be compacted, at most `cut`. Followers need the entries after their snapshot, also
+   * when they have received it: otherwise they would need another one, again and again.
+   */
+  #keepFor({ leadership }: Readonly<RaftState>, cut: LogIndex): LogIndex {
+    let last = cut;
+    for (const [peer, { sender, logBytes }] of this.#latecomers) {
+      const matchIndex = leadership?.progress.get(peer)?.matchIndex ?? Infinity;
+      const size = Math.max(sender.sentBytes, this.#context.snapshot.everyBytes);
+      const isTooLong = this.#taker.logBytes - logBytes > MAX_KEPT_SIZES * size;
+      if (matchIndex >= cut || isTooLong) this.#latecomers.delete(peer);
+      else last = Math.min(last, Math.max(sender.index, matchIndex));
+    }
+    return last;
+  }
+}

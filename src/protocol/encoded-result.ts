@@ -1,0 +1,41 @@
+/**
+ * The results and answers of any state machine, in the form that its clients receive. They are encoded as soon as the state
+ * machine returns them, because they may be a part of its state, which later commands change.
+ */
+
+import { malformed, decode, encode } from "../codec/msgpack.ts";
+import { MAX_CLIENT_FRAME_BYTES } from "./responses.ts";
+
+/**
+ * MessagePack, or a text that says why the value cannot be sent. An exception would stop every member, again after each
+ * restart.
+ */
+export type EncodedResult = Uint8Array | string;
+
+/** Maximum size of an encoded value in bytes. Leaves enough room for the rest of the frame. */
+const MAX_RESULT_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
+
+export function encodeResult(value: unknown): EncodedResult {
+  let bytes: Uint8Array;
+  try {
+    bytes = encode(value);
+  } catch {
+    return "it is not plain data";
+  }
+  // The copy is necessary: a view would keep a larger buffer in memory.
+  if (bytes.length <= MAX_RESULT_BYTES) return new Uint8Array(bytes);
+  return `it has ${bytes.length} bytes; the maximum is ${MAX_RESULT_BYTES}`;
+}
+
+/**
+ * Decodes what a node has sent. Returns the problem if the value could not be sent. Throws `RAFT_BAD_FRAME` if it has another
+ * form, for example because the node has another state machine than the client expects.
+ */
+export function decodeResult(
+  encoded: unknown,
+): { readonly value: unknown } | { readonly problem: string } {
+  if (typeof encoded === "string") return { problem: encoded };
+  if (!(encoded instanceof Uint8Array)) throw malformed("result of a state machine");
+  // Decoded bytes are views. Without the copy, they would keep the whole frame in memory.
+  return { value: decode(new Uint8Array(encoded)) };
+}

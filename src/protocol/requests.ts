@@ -1,0 +1,186 @@
+/**
+ * Frames of requests from a client to a node. Every operation is a request, so encoding must be fast: requests have a fixed
+ * layout, are written directly into the frame, and are read from it without copying.
+ *
+ * ```
+ * 0         1                              5
+ * | version | number of requests (32 bits) | request ...       a frame
+ * | kind | id (64 bits) | body length (32 bits) | body |       a request; integers are big-endian
+ * ```
+ *
+ * The response to a request repeats its id. The body of a proposal is the command. The other bodies are
+ * MessagePack.
+ */
+
+import { decode } from "../codec/msgpack.ts";
+import { ByteReader, ByteWriter } from "../codec/bytes.ts";
+import { sessionCommandBytes, writeSessionCommand } from "./session-command.ts";
+import type { SessionCommand } from "./session-command.ts";
+import {
+  badFrame,
+  MAX_CLIENT_FRAME_BYTES,
+  MAX_ITEMS_PER_FRAME,
+  PROTOCOL_VERSION,
+  TARGET_FRAME_BYTES,
+} from "./responses.ts";
+
+/** The kinds of queries. A lease read is like a read, but the lease of the leader is enough. */
+export type ReadType = "read" | "lease-read" | "local-read";
+
+type RequestOf<Command, Query> =
+  /** Append this command to the log. */
+  | { readonly type: "propose"; readonly command: Command }
+  /** Answer this query. A local read is answered from what the node has applied, which can be arbitrarily old. */
+  | { readonly type: ReadType; readonly query: Query }
+  /** Return the status of the node. */
+  | { readonly type: "status" }
+  /** Answer as soon as the node has applied everything that is committed. This shows that it still takes part in the cluster. */
+  | { readonly type: "ping" }
+  /** End the requests that wait and whose ids are in this list. */
+  | { readonly type: "cancel"; readonly query: Query }
+  /** Describe the node for a bug report, as JSON. */
+  | { readonly type: "diagnose" }
+  /** Change the members or the leader, as `member-requests.ts` describes. */
+  | { readonly type: "members"; readonly query: Query }
+  /** Return this part of a backup. Part 0 describes the backup and begins a new one. */
+  | { readonly type: "backup"; readonly part: number };
+
+/** A request that has no id yet. The query is already encoded in MessagePack. */
+export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
+
+/** A received request. The command is still encoded. No other unanswered request of the connection has the same id. */
+export type ClientRequest = { readonly id: number } & (
+  | RequestOf<Uint8Array, unknown>
+  /** A request of a newer client. */
+  | { readonly type: "unknown"; readonly kind: number }
+);
+
+const KINDS = {
+  propose: 0,
+  read: 1,
+  status: 2,
+  "local-read": 3,
+  "lease-read": 4,
+  members: 5,
+  ping: 6,
+  cancel: 7,
+  backup: 16,
+  diagnose: 17,
+} as const;
+
+const KNOWN_KINDS: ReadonlySet<number> = new Set(Object.values(KINDS));
+
+/** Maximum size of a query in bytes. It limits the effort of decoding: any client can send MessagePack. */
+export const MAX_QUERY_BYTES: number = 16 * 1024;
+
+const FRAME_HEAD_BYTES = 5;
+const REQUEST_HEAD_BYTES = 13;
+/** Size of the body of a backup request, which is the number of a part. */
+const PART_BYTES = 8;
+
+/**
+ * Encodes requests in their order, in as few frames as the limits allow. Their ids are `firstId` and the ones that
+ * follow it.
+ */
+export function encodeRequests(
+  requests: readonly { readonly body: RequestBody }[],
+  firstId: number,
+): readonly Uint8Array[] {
+  const frames: Uint8Array[] = [];
+  for (let begin = 0; begin < requests.length;) {
+    let bytes = FRAME_HEAD_BYTES;
+    let end = begin;
+    for (const { body } of requests.slice(begin, begin + MAX_ITEMS_PER_FRAME)) {
+      const size = REQUEST_HEAD_BYTES + bodyBytes(body);
+      if (end > begin && bytes + size > TARGET_FRAME_BYTES) break;
+      bytes += size;
+      end += 1;
+    }
+    frames.push(frameOf(requests.slice(begin, end), firstId + begin, bytes));
+    begin = end;
+  }
+  return frames;
+}
+
+/** Decodes a frame of requests. Throws `RAFT_BAD_FRAME` if it is invalid. Commands are views of the frame. */
+export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
+  if (frame.length > MAX_CLIENT_FRAME_BYTES)
+    throw badFrame(`has ${frame.length} bytes; the maximum is ${MAX_CLIENT_FRAME_BYTES}`);
+  const reader = new ByteReader(frame);
+  const version = reader.byte();
+  if (version !== PROTOCOL_VERSION)
+    throw badFrame(`has version ${version}, not ${PROTOCOL_VERSION}`);
+  const count = reader.uint32();
+  if (count === 0 || count > MAX_ITEMS_PER_FRAME)
+    throw badFrame(`announces ${count} requests; 1 to ${MAX_ITEMS_PER_FRAME} are allowed`);
+  const requests: ClientRequest[] = [];
+  while (requests.length < count) {
+    const kind = reader.byte();
+    const id = reader.integer();
+    requests.push(requestFrom(kind, id, reader.bytes(reader.uint32())));
+  }
+  if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
+  return requests;
+}
+
+function frameOf(
+  requests: readonly { readonly body: RequestBody }[],
+  firstId: number,
+  bytes: number,
+): Uint8Array {
+  const writer = new ByteWriter(bytes);
+  writer.byte(PROTOCOL_VERSION);
+  writer.uint32(requests.length);
+  let id = firstId;
+  for (const { body } of requests) {
+    writer.byte(KINDS[body.type]);
+    writer.integer(id);
+    writer.uint32(bodyBytes(body));
+    if (body.type === "propose") writeSessionCommand(writer, body.command);
+    else if (body.type === "backup") writer.integer(body.part);
+    else if ("query" in body) writer.bytesOf(body.query);
+    id += 1;
+  }
+  return writer.bytes;
+}
+
+export function bodyBytes(body: RequestBody): number {
+  switch (body.type) {
+    case "propose":
+      return sessionCommandBytes(body.command);
+    case "read":
+    case "lease-read":
+    case "local-read":
+    case "members":
+    case "cancel":
+      return body.query.length;
+    case "status":
+    case "ping":
+    case "diagnose":
+      return 0;
+    case "backup":
+      return PART_BYTES;
+  }
+}
+
+function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest {
+  if (kind === KINDS.propose && body.length > 0) return { type: "propose", id, command: body };
+  if (kind === KINDS.read) return { type: "read", id, query: queryIn(body) };
+  if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body) };
+  if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body) };
+  if (kind === KINDS.members) return { type: "members", id, query: queryIn(body) };
+  if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };
+  if (kind === KINDS.ping && body.length === 0) return { type: "ping", id };
+  if (kind === KINDS.status && body.length === 0) return { type: "status", id };
+  if (kind === KINDS.diagnose && body.length === 0) return { type: "diagnose", id };
+  if (kind === KINDS.backup && body.length === PART_BYTES)
+    return { type: "backup", id, part: new ByteReader(body).integer() };
+  if (!KNOWN_KINDS.has(kind)) return { type: "unknown", id, kind };
+  throw badFrame("contains an invalid request");
+}
+
+function queryIn(body: Uint8Array): unknown {
+  if (body.length > MAX_QUERY_BYTES)
+    throw badFrame(`contains a query of ${body.length} bytes; the maximum is ${MAX_QUERY_BYTES}`);
+  return decode(body);
+}

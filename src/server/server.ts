@@ -1,0 +1,501 @@
+/**
+ * Serves one client connection on a node. Requests are passed to the node as soon as they arrive. The connection itself
+ * is the handler for all results, so that a command needs neither a promise nor a closure. The responses of a turn are
+ * sent together at its end. To wait any longer would delay each response by another round of the event loop.
+ *
+ * Two limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has
+ * too many unanswered requests, or if too many bytes are waiting because the client does not read its responses.
+ * Results that arrive in the meantime can be much larger than the second limit, so they are only encoded when the
+ * client has read earlier ones. The connection is closed only if the client goes on sending requests until very many
+ * refusals are waiting.
+ *
+ * Requests that wait for a change do not count as unanswered, and have a limit of their own.
+ */
+
+import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { LogIndex } from "../core/types.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
+import { clockMethods } from "../interfaces/clock.ts";
+import type { Clock, Timer } from "../interfaces/clock.ts";
+import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import { anyFunction, checkOptions, hasMethods, integer } from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
+import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import { BackupSender } from "./backup-sender.ts";
+import { membersToArray, statusToArray } from "../protocol/status.ts";
+import { runMemberRequest } from "./member-calls.ts";
+import type { MemberHost } from "./member-calls.ts";
+import { memberRequestFrom } from "../protocol/member-requests.ts";
+import { PatientCommands } from "./patient-commands.ts";
+import { encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
+import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
+import { decodeRequests } from "../protocol/requests.ts";
+import type { ClientRequest, ReadType } from "../protocol/requests.ts";
+import type { Timeline } from "./timeline.ts";
+import { TrafficMeter } from "./traffic.ts";
+import type { Traffic } from "../protocol/status.ts";
+
+/** The methods of a node that `serveClient` needs. */
+export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
+  /** Proposes a session command. The bytes are not copied, so they must not be changed afterwards. */
+  submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
+  /** Requests the answer to a query. */
+  submitRead(
+    query: Query,
+    handler: CompletionHandler<Answer>,
+    requestId: number,
+    consistency: "linearizable" | "lease" | "local",
+  ): void;
+  /** Completes when the node has applied everything that is committed. */
+  submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void;
+  /** Calls the listener when the members have changed. */
+  on(event: "members", listener: () => void): unknown;
+  /** Captures the state for a backup. */
+  capture(): Promise<CapturedState>;
+  /** Describes the node for a bug report, as plain data. */
+  diagnostics(): object;
+}
+
+/** Options for `serveClient`. */
+export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> {
+  readonly clock: Clock;
+  /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
+  readonly parseQuery: (value: unknown) => Query;
+  /**
+   * Converts the result of a command to plain data for the client. If it throws, the client receives `RAFT_INTERNAL` with an
+   * unknown outcome. If the returned value cannot be encoded, the connection is closed.
+   */
+  readonly toPlain: (result: Result) => unknown;
+  /** The same for the answer to a query. */
+  readonly answerToPlain: (answer: Answer) => unknown;
+  /** Returns whether a command can wait for a short time, to be written together with others. By default, none can. */
+  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  /** Maximum number of unanswered requests per connection. Default 1024. */
+  readonly maxOutstanding?: number | undefined;
+  /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
+  readonly timeline?: Timeline | undefined;
+}
+
+const rules: Rules<keyof ClientServerOptions<unknown>> = {
+  clock: hasMethods(...clockMethods),
+  parseQuery: anyFunction,
+  toPlain: anyFunction,
+  answerToPlain: anyFunction,
+  canWait: anyFunction,
+  maxOutstanding: integer(1),
+  timeline: hasMethods("marksAfter"),
+};
+
+const CONSISTENCY = {
+  read: "linearizable",
+  "lease-read": "lease",
+  "local-read": "local",
+} as const satisfies Record<ReadType, string>;
+
+/** Number of unsent bytes above which responses are held back and new requests are refused. */
+const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
+
+/**
+ * The connection is closed when more than this many times `maxOutstanding` responses are held back. A client that is
+ * merely slow does not get there: this one keeps sending without reading any responses.
+ */
+const CLOSE_FACTOR = 8;
+
+/**
+ * A client learns that requests wait with the next response, after this time, or as soon as there are this many. A wait that ends
+ * sooner costs no additional frame.
+ */
+const REPORT_WAITING_AFTER_MS = 10;
+const REPORT_WAITING_AT = 32;
+
+/**
+ * Maximum number of waiting requests of all clients together. Beyond it, each client may still have a few, so that greedy clients
+ * cannot keep the others from waiting.
+ */
+const MAX_WAITING_OF_ALL = 65_536;
+const WAITING_ALWAYS_ALLOWED = 64;
+
+const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
+
+/** State that all client connections of a host share. */
+interface SharedState {
+  /** The open connections. They share one listener, because an emitter warns if it has many. */
+  readonly connections: Set<{ sendCluster(): void }>;
+  readonly writes: TrafficMeter;
+  readonly reads: TrafficMeter;
+  readonly patient: PatientCommands;
+  /** Number of requests that wait for a change. */
+  waiting: number;
+}
+
+const sharedStates = new WeakMap<object, SharedState>();
+
+/**
+ * Creates the handler of a new client connection, which uses the protocol of `protocol/responses.ts`. Throws
+ * `RAFT_INVALID_OPTION`.
+ */
+export function serveClient<Query, Result, Answer>(
+  host: ClientHost<Query, Result, Answer>,
+  connection: Connection,
+  options: ClientServerOptions<Query, Result, Answer>,
+): ConnectionHandler {
+  return new ClientServer(host, connection, options);
+}
+
+class ClientServer<Query, Result, Answer> implements ConnectionHandler, CompletionHandler<Result> {
+  readonly #host: ClientHost<Query, Result, Answer>;
+  readonly #connection: Connection;
+  readonly #options: ClientServerOptions<Query, Result, Answer>;
+  /** Handles the answers to reads. The connection itself handles the results of commands. */
+  readonly #reads: CompletionHandler<Answer> = {
+    completed: (id, index, answer) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onAnswer();
+      this.#answer(this.#done(id, index, answer, this.#options.answerToPlain));
+    },
+    failed: (id, error) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
+      this.#fail(id, error);
+    },
+    waiting: (id, cancel) => {
+      this.#shared.reads.onFailure();
+      this.#onWaiting(id, cancel);
+    },
+  };
+  readonly #pings: CompletionHandler<unknown> = {
+    completed: (id, index) => this.#answer({ type: "done", id, index, value: null }),
+    failed: (id, error) => this.#fail(id, error),
+  };
+  readonly #maxOutstanding: number;
+  readonly #shared: SharedState;
+  readonly #backup: BackupSender;
+  /** Number of requests that the node has not answered, except those that wait. */
+  #outstanding = 0;
+  /** The requests that wait for a change, each with the function that ends it. */
+  readonly #waiting = new Map<number, (error: RaftError) => void>();
+  /** Those of which the client does not know yet that they wait, and the timer for telling it. */
+  #unreported: number[] = [];
+  #reportTimer: Timer | undefined;
+  /** The highest number of requests that have waited at once. So many responses can come at once. */
+  #maxWaited = 0;
+  /** Responses that no frame contains yet. */
+  #responses: NodeItem[] = [];
+  /** Highest log index of a result or an answer. */
+  #index: LogIndex = 0;
+  /** The log index that the client was told last. It has received all marks up to there. */
+  #reportedIndex = -1;
+  /** Unsent frames of earlier responses. */
+  #frames: Iterator<Uint8Array> = encodeResponses([]);
+  /** Whether the client must read what was sent before it receives more. */
+  #isBehind = false;
+  #flushing = false;
+  #closed = false;
+
+  constructor(
+    host: ClientHost<Query, Result, Answer>,
+    connection: Connection,
+    options: ClientServerOptions<Query, Result, Answer>,
+  ) {
+    checkOptions(options, rules, ["clock", "parseQuery", "toPlain", "answerToPlain"]);
+    this.#host = host;
+    this.#connection = connection;
+    this.#options = options;
+    this.#maxOutstanding = options.maxOutstanding ?? 1024;
+    this.#shared = sharedStateOf(host, options.clock);
+    this.#shared.connections.add(this);
+    this.#backup = new BackupSender(() => host.capture(), options.clock);
+    this.sendCluster();
+  }
+
+  /** Tells the client to which cluster this node belongs, and where the other members are. */
+  sendCluster(): void {
+    const { clusterUid, members, stateMachine } = this.#host.status();
+    const addresses = members.map(({ address }) => address);
+    this.#respond({ type: "cluster", clusterUid, addresses, stateMachine });
+  }
+
+  /** Throws if the frame is invalid, which closes the connection. */
+  onFrame(frame: Uint8Array): void {
+    for (const request of decodeRequests(frame)) {
+      if (!this.#closed) this.#accept(request);
+    }
+  }
+
+  /** Discards all responses, also later ones. For the client, the outcome of its unanswered commands is unknown. */
+  onClose(): void {
+    this.#closed = true;
+    this.#shared.connections.delete(this);
+    for (const cancel of this.#waiting.values()) cancel(CANCELLED);
+    this.#backup.end();
+    this.#reportTimer?.cancel();
+    this.#responses = [];
+    this.#frames = encodeResponses([]);
+  }
+
+  onDrained(): void {
+    if (this.#isBehind) this.#flush();
+  }
+
+  completed(requestId: number, index: LogIndex, value: Result): void {
+    this.#shared.writes.onAnswer();
+    this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
+  }
+
+  failed(requestId: number, error: RaftError): void {
+    this.#shared.writes.onFailure();
+    this.#fail(requestId, error);
+  }
+
+  #onWaiting(id: number, cancel: (error: RaftError) => void): void {
+    this.#outstanding -= 1;
+    this.#waiting.set(id, cancel);
+    this.#shared.waiting += 1;
+    if (this.#closed) return cancel(CANCELLED);
+    const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : MAX_WAITING;
+    if (this.#waiting.size > max)
+      return cancel(rejection("RAFT_OVERLOADED", "too many queries are waiting on this member"));
+    this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
+    this.#unreported.push(id);
+    if (this.#unreported.length >= REPORT_WAITING_AT) return this.#flushSoon();
+    this.#reportTimer ??= this.#options.clock.setTimer(REPORT_WAITING_AFTER_MS, () => {
+      this.#reportTimer = undefined;
+      this.#flushSoon();
+    });
+  }
+
+  #fail(id: number, error: RaftError): void {
+    this.#answer({ type: "failed", id, error });
+  }
+
+  /** Responds to a request that the node has accepted. */
+  #answer(response: ClientResponse): void {
+    if (this.#waiting.size > 0 && this.#waiting.delete(response.id)) this.#shared.waiting -= 1;
+    else this.#outstanding -= 1;
+    this.#respond(response);
+  }
+
+  /**
+   * Creates the response for a result or an answer. Serialization errors are caught here. If one reached the node, it would stop,
+   * and the client's retry would stop the next node.
+   */
+  #done<Value>(
+    id: number,
+    index: LogIndex,
+    value: Value,
+    toPlain: (value: Value) => unknown,
+  ): ClientResponse {
+    if (index > this.#index) this.#index = index;
+    try {
+      return { type: "done", id, index, value: toPlain(value) };
+    } catch (cause) {
+      const text = `the result cannot be serialized: ${messageOf(cause)}`;
+      return {
+        type: "failed",
+        id,
+        error: new RaftError("RAFT_INTERNAL", text, { outcome: "unknown", cause }),
+      };
+    }
+  }
+
+  #accept(request: ClientRequest): void {
+    if (request.type === "cancel") return this.#cancel(request.id, request.query);
+    const refusal = this.#refusal();
+    if (refusal !== undefined) {
+      this.#respond({ type: "failed", id: request.id, error: refusal });
+      return;
+    }
+    switch (request.type) {
+      case "propose":
+        this.#outstanding += 1;
+        this.#propose(request.command, request.id);
+        return;
+      case "read":
+      case "lease-read":
+      case "local-read":
+        this.#read(request.id, request.query, request.type);
+        return;
+      case "status": {
+        const status = this.#host.status();
+        const value = statusToArray({ ...status, traffic: trafficOf(this.#shared) });
+        this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
+        return;
+      }
+      case "ping":
+        this.#outstanding += 1;
+        this.#host.submitBarrier(this.#pings, request.id);
+        return;
+      case "diagnose": {
+        const value = JSON.stringify(this.#host.diagnostics());
+        this.#respond({ type: "done", id: request.id, index: 0, value });
+        return;
+      }
+      case "members":
+        this.#changeMembers(request.id, request.query);
+        return;
+      case "backup":
+        this.#sendBackup(request.id, request.part);
+        return;
+      case "unknown": {
+        const text = `this member does not know requests of kind ${request.kind}: it is older than the client`;
+        const error = rejection("RAFT_INVALID_COMMAND", text);
+        this.#respond({ type: "failed", id: request.id, error });
+        return;
+      }
+    }
+  }
+
+  #propose(command: Uint8Array, id: number): void {
+    const { patient } = this.#shared;
+    if (this.#options.canWait?.(command) === true)
+      return patient.add(() => this.#submit(command, id));
+    patient.submitAll();
+    this.#submit(command, id);
+  }
+
+  #submit(command: Uint8Array, id: number): void {
+    this.#shared.writes.onRequest();
+    this.#host.submitEncoded(command, this, id);
+  }
+
+  #cancel(id: number, ids: unknown): void {
+    for (const each of arrayFrom(ids)) this.#waiting.get(naturalFrom(each))?.(CANCELLED);
+    this.#respond({ type: "done", id, index: 0, value: null });
+  }
+
+  #changeMembers(id: number, query: unknown): void {
+    const request = memberRequestFrom(query);
+    const controller = new AbortController();
+    this.#outstanding += 1;
+    this.#onWaiting(id, (error) => controller.abort(error));
+    runMemberRequest(this.#host, request, controller.signal).then(
+      ({ index, members }) =>
+        this.#answer({ type: "done", id, index, value: membersToArray(members) }),
+      (error: RaftError) => this.#fail(id, error),
+    );
+  }
+
+  #read(id: number, value: unknown, type: ReadType): void {
+    let query: Query;
+    try {
+      query = this.#options.parseQuery(value);
+    } catch (error) {
+      if (!isRaftError(error)) throw error;
+      this.#respond({ type: "failed", id, error });
+      return;
+    }
+    this.#outstanding += 1;
+    this.#shared.reads.onRequest();
+    this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
+  }
+
+  #sendBackup(id: number, part: number): void {
+    this.#outstanding += 1;
+    this.#backup.part(part).then(
+      ({ index, value }) => this.#answer({ type: "done", id, index, value }),
+      (error: unknown) => this.#fail(id, failureOf(error)),
+    );
+  }
+
+  #refusal(): RaftError | undefined {
+    if (this.#outstanding >= this.#maxOutstanding) {
+      return rejection(
+        "RAFT_OVERLOADED",
+        `this connection has ${this.#outstanding} unanswered requests`,
+      );
+    }
+    if (this.#isBehind || this.#connection.bufferedBytes > MAX_BUFFERED_BYTES) {
+      return rejection("RAFT_OVERLOADED", "the client is not reading its responses");
+    }
+    return undefined;
+  }
+
+  #respond(response: ClientResponse | ClusterInfo): void {
+    if (this.#closed) return;
+    this.#responses.push(response);
+    if (!this.#isBehind) return this.#flushSoon();
+    if (this.#responses.length > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited)
+      this.#connection.close();
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing || this.#isBehind) return;
+    this.#flushing = true;
+    this.#options.clock.soon(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#flushing = false;
+    this.#isBehind = false;
+    try {
+      this.#sendFrames();
+    } catch {
+      // The value that `toPlain` has returned cannot be encoded.
+      this.#connection.close();
+    }
+  }
+
+  #sendFrames(): void {
+    for (let frame = this.#nextFrame(); frame !== undefined; frame = this.#nextFrame()) {
+      this.#connection.send(frame);
+      if (this.#connection.bufferedBytes <= MAX_BUFFERED_BYTES) continue;
+      this.#isBehind = true;
+      return;
+    }
+  }
+
+  #nextFrame(): Uint8Array | undefined {
+    const next = this.#frames.next();
+    if (next.done !== true) return next.value;
+    if (this.#unreported.length > 0) this.#reportWaiting();
+    if (this.#responses.length === 0) return undefined;
+    this.#reportTimeline();
+    this.#frames = encodeResponses(this.#responses);
+    this.#responses = [];
+    return this.#nextFrame();
+  }
+
+  #reportWaiting(): void {
+    const ids = this.#unreported.filter((id) => this.#waiting.has(id));
+    this.#unreported = [];
+    if (ids.length > 0) this.#responses.push({ type: "waiting", ids });
+  }
+
+  /** Puts the progress of the log before the responses. An asynchronous query can show more than its index says. */
+  #reportTimeline(): void {
+    const { timeline } = this.#options;
+    if (timeline === undefined) return;
+    const index = Math.max(this.#index, timeline.index);
+    if (index <= this.#reportedIndex) return;
+    const marks = timeline.marksAfter(this.#reportedIndex);
+    this.#responses.unshift({ type: "timeline", index, marks });
+    this.#reportedIndex = index;
+  }
+}
+
+function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): SharedState {
+  const known = sharedStates.get(host);
+  if (known !== undefined) return known;
+  const connections: SharedState["connections"] = new Set();
+  const [writes, reads] = [new TrafficMeter(clock), new TrafficMeter(clock)];
+  const state = { connections, writes, reads, patient: new PatientCommands(clock), waiting: 0 };
+  sharedStates.set(host, state);
+  host.on("members", () => {
+    for (const connection of connections) connection.sendCluster();
+  });
+  return state;
+}
+
+function trafficOf({ writes, reads }: SharedState): Traffic {
+  return {
+    writes: writes.answered,
+    writeMs: writes.totalMs,
+    reads: reads.answered,
+    readMs: reads.totalMs,
+  };
+}
+
+/** Converts an exception of the state machine to a `RaftError`. */
+function failureOf(cause: unknown): RaftError {
+  if (isRaftError(cause)) return cause;
+  return rejection("RAFT_QUERY_FAILED", `cannot read the state: ${messageOf(cause)}`, { cause });
+}

@@ -1,0 +1,346 @@
+/**
+ * The client sessions of a state machine, in the order of their last use. A map finds a session, and a queue keeps the
+ * order. So it takes constant time to use a session, and to find the one that has not been used for the longest time. The
+ * sessions are replicated state: they depend only on the log.
+ *
+ * All sessions are in memory. For snapshots and restarts, `save` puts those that were used since the last call into an
+ * ordered table. Saved sessions are not modified any more. When one of them is used again, a copy takes its place.
+ */
+
+import { arrayFrom, decode, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
+import type { LogIndex } from "../core/types.ts";
+import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import { ByteReader, ByteWriter } from "../codec/bytes.ts";
+import { LargeResults, MAX_SMALL_BYTES } from "./large-results.ts";
+import type { LargeResult } from "./large-results.ts";
+import { roughSizeOf } from "../protocol/responses.ts";
+import { Ring } from "../util/ring.ts";
+import { LinkedQueue } from "../util/linked-queue.ts";
+import type { Queued } from "../util/linked-queue.ts";
+import type { AppliedResult, Refused } from "../protocol/session-result.ts";
+
+/** Maximum span of the sequence numbers whose results are kept for a session. */
+export const MAX_WINDOW: number = 2 ** 20;
+
+/** Stands for a result that the state machine has not returned yet, or that is stored in `LargeResults`. */
+const NOT_HERE: unique symbol = Symbol("not here");
+
+const FORGOTTEN: Refused = Object.freeze({ type: "refused", reason: "result-forgotten" });
+
+/** The record of a command that was executed in a session. */
+export interface CachedResult<Result> {
+  readonly type: "applied";
+  /** Log index at which the command was executed. */
+  readonly index: LogIndex;
+  result: Result | typeof NOT_HERE;
+}
+
+/**
+ * A session. As instances of a class, all sessions have the same hidden class in V8, copies included. With object literals, each
+ * flush made V8 compile the code of `apply` again.
+ */
+export class Session<Result> implements Queued<Session<Result>> {
+  readonly id: LogIndex;
+  /** The random key with which the client has opened the session. */
+  readonly key: bigint;
+  /** Number of calls of `save` before this object was created. If there were more since, the object is saved. */
+  readonly saves: number;
+  /** Cluster time of its last command, in milliseconds. */
+  lastActive: number;
+  /** Log index of its last command. */
+  lastIndex: LogIndex;
+  /**
+   * Results by sequence number, from the lowest outstanding one. There can be gaps, because pipelined commands can
+   * overtake each other.
+   */
+  readonly results: Ring<CachedResult<Result>>;
+  /** Position in the queue, which alone changes these three properties. */
+  isQueued = false;
+  ahead: Session<Result> | undefined = undefined;
+  behind: Session<Result> | undefined = undefined;
+
+  constructor(
+    { id, key, lastActive, lastIndex }: SessionUse,
+    results: Ring<CachedResult<Result>>,
+    saves: number,
+  ) {
+    this.id = id;
+    this.key = key;
+    this.saves = saves;
+    this.lastActive = lastActive;
+    this.lastIndex = lastIndex;
+    this.results = results;
+  }
+}
+
+type SessionUse = Pick<Session<unknown>, "id" | "key" | "lastActive" | "lastIndex">;
+
+/** Converts results to plain data for snapshots, and back. */
+export interface ResultCodec<Result> {
+  /** Converts a result that the state machine has just returned, before it is kept. By default it is kept as it is. */
+  keep?(result: Result): Result;
+  toPlain(result: Result): unknown;
+  fromPlain(value: unknown): Result;
+}
+
+/** Log index of a command and its cluster time in milliseconds. */
+interface Moment {
+  readonly index: LogIndex;
+  readonly time: number;
+}
+
+/** A session, a large result, or the total size of all large results. */
+export type SavedItem<Result> =
+  | { readonly type: "session"; readonly session: Session<Result> }
+  | { readonly type: "large"; readonly index: LogIndex; readonly large: LargeResult<Result> }
+  | { readonly type: "total"; readonly bytes: number };
+
+/** Returns the table in which `SessionTable` saves its content. */
+export function savedSessionsIn<Result>(
+  tables: Tables,
+  codec: ResultCodec<Result>,
+): Table<SavedItem<Result>> {
+  return tables.table("sessions", savedItemCodec(codec));
+}
+
+export class SessionTable<Result> {
+  readonly #codec: ResultCodec<Result>;
+  readonly #saved: Table<SavedItem<Result>>;
+  readonly #sessions = new Map<LogIndex, Session<Result>>();
+  readonly #large: LargeResults<Result>;
+  /**
+   * Forgotten records whose results are large or not known yet. Their results are deleted at the end of the batch, because copies of
+   * their commands that come earlier in the batch still get them.
+   */
+  #forgotten: CachedResult<Result>[] = [];
+  readonly #onForget = (record: CachedResult<Result>): void => {
+    if (!hasResult(record)) this.#forgotten.push(record);
+  };
+  #saves = 0;
+  /** The same sessions again, the least recently used one first. */
+  readonly #byUse = new LinkedQueue<Session<Result>>();
+
+  constructor(codec: ResultCodec<Result>, saved: Table<SavedItem<Result>>, largeBytes: number = 0) {
+    this.#codec = codec;
+    this.#saved = saved;
+    this.#large = new LargeResults(largeBytes, (index) => saved.delete(`large/${index}`));
+  }
+
+  /** Reads the sessions that were saved. */
+  static async load<Result>(
+    codec: ResultCodec<Result>,
+    saved: Table<SavedItem<Result>>,
+  ): Promise<SessionTable<Result>> {
+    const items: SavedItem<Result>[] = [];
+    for await (const [, item] of saved.range()) items.push(item);
+    const total = items.find((item) => item.type === "total")?.bytes;
+    const table = new SessionTable(codec, saved, total);
+    table.#saves = 1;
+    for (const item of items)
+      if (item.type === "large") table.#large.restore(item.index, item.large);
+    const sessions = items.flatMap((item) => (item.type === "session" ? [item.session] : []));
+    for (const session of sessions.toSorted((left, right) => left.lastIndex - right.lastIndex)) {
+      const copy = new Session(session, session.results, 0);
+      table.#sessions.set(copy.id, copy);
+      table.#byUse.add(copy);
+    }
+    return table;
+  }
+
+  get size(): number {
+    return this.#sessions.size;
+  }
+
+  get(id: LogIndex): Session<Result> | undefined {
+    return this.#sessions.get(id);
+  }
+
+  /** Adds a session. Its id is the log index of the command that opens it. */
+  add(key: bigint, { index, time }: Moment): void {
+    const use = { id: index, key, lastActive: time, lastIndex: index };
+    const session = new Session(use, new Ring<CachedResult<Result>>(1), this.#saves);
+    this.#sessions.set(index, session);
+    this.#byUse.add(session);
+  }
+
+  /**
+   * Makes a session the most recently used one. Returns the session to continue with, which is a copy if the given
+   * one was saved.
+   */
+  touch(session: Session<Result>, { index, time }: Moment): Session<Result> {
+    const current = session.saves === this.#saves ? session : this.#replace(session);
+    if (this.#byUse.last !== current) {
+      this.#byUse.delete(session);
+      this.#byUse.add(current);
+    }
+    current.lastActive = time;
+    current.lastIndex = index;
+    return current;
+  }
+
+  remove(session: Session<Result>): void {
+    this.#sessions.delete(session.id);
+    this.#byUse.delete(session);
+    this.#saved.delete(keyOf(session));
+    for (const [, record] of session.results.entries()) this.#onForget(record);
+  }
+
+  /** Forgets the results below the number `lowest`, because the client no longer waits for them. */
+  forgetBelow({ results }: Session<Result>, lowest: number): void {
+    results.forgetBelow(lowest, this.#onForget);
+  }
+
+  /** Must be called at the end of each batch, when all results are stored and copies are answered. */
+  endBatch(): void {
+    if (this.#forgotten.length === 0) return;
+    for (const record of this.#forgotten) if (!hasResult(record)) this.#large.delete(record.index);
+    this.#forgotten = [];
+  }
+
+  /**
+   * Removes the sessions that were last used before `time`. They are the oldest ones, because cluster time never goes
+   * back.
+   */
+  removeIdleSince(time: number): void {
+    for (;;) {
+      const oldest = this.#byUse.first;
+      if (oldest === undefined || oldest.lastActive >= time) return;
+      this.remove(oldest);
+    }
+  }
+
+  /** Removes the least recently used sessions until fewer than `count` are left. */
+  makeRoom(count: number): void {
+    while (this.#byUse.first !== undefined && this.#byUse.size >= count)
+      this.remove(this.#byUse.first);
+  }
+
+  /** Stores the result of a command that was executed, and returns the answer to it. Must be called in log order. */
+  fill(record: CachedResult<Result>, returned: Result): AppliedResult<Result> {
+    const result = this.#codec.keep === undefined ? returned : this.#codec.keep(returned);
+    const bytes = roughSizeOf(this.#codec.toPlain(result));
+    if (bytes <= MAX_SMALL_BYTES) {
+      record.result = result;
+      return record as AppliedResult<Result>;
+    }
+    const { index } = record;
+    const large = this.#large.add(index, result, bytes);
+    if (large !== undefined) {
+      const key = `large/${index}`;
+      this.#saved.noteMissing?.(key);
+      this.#saved.set(key, { type: "large", index, large });
+    }
+    return { type: "applied", index, result };
+  }
+
+  /** Returns the answer to another copy of a command that was executed. */
+  answerOf(record: CachedResult<Result>): AppliedResult<Result> | Refused {
+    if (hasResult(record)) return record;
+    const large = this.#large.get(record.index);
+    if (large === undefined) return FORGOTTEN;
+    return { type: "applied", index: record.index, result: large.result };
+  }
+
+  /** Saves everything that has changed since the last call. Must not be called while a command is being executed. */
+  save(): void {
+    // The sessions that were used since then are the most recently used ones.
+    for (let each = this.#byUse.last; each?.saves === this.#saves; each = each.ahead)
+      this.#saved.set(keyOf(each), { type: "session", session: each });
+    this.#saved.set("total", { type: "total", bytes: this.#large.totalBytes });
+    this.#saves += 1;
+  }
+
+  /** Replaces a session by a copy, because the saved object must not change. */
+  #replace(session: Session<Result>): Session<Result> {
+    const copy = new Session(session, session.results.clone(), this.#saves);
+    this.#sessions.set(copy.id, copy);
+    return copy;
+  }
+}
+
+function keyOf({ id }: Pick<Session<unknown>, "id">): string {
+  return `session/${id}`;
+}
+
+/** Creates the record of a command that the state machine has not executed yet. */
+export function newRecord<Result>(index: LogIndex): CachedResult<Result> {
+  return { type: "applied", index, result: NOT_HERE };
+}
+
+function hasResult<Result>(record: CachedResult<Result>): record is AppliedResult<Result> {
+  return record.result !== NOT_HERE;
+}
+
+const SESSION = 0;
+const LARGE = 1;
+const TOTAL = 2;
+
+/** Encodes an item as an array that begins with its kind. Results that are large or not kept are omitted from a session. */
+function savedItemCodec<Result>(codec: ResultCodec<Result>): ValueCodec<SavedItem<Result>> {
+  return {
+    encode(item) {
+      switch (item.type) {
+        case "session":
+          return encode([SESSION, ...fieldsOf(item.session, codec)]);
+        case "large":
+          return encode([LARGE, item.index, item.large.start, codec.toPlain(item.large.result)]);
+        case "total":
+          return encode([TOTAL, item.bytes]);
+      }
+    },
+    decode(bytes) {
+      const [kind, ...fields] = arrayFrom(decode(bytes));
+      if (kind === SESSION) return { type: "session", session: sessionFrom(fields, codec) };
+      if (kind === TOTAL) return { type: "total", bytes: naturalFrom(fields[0]) };
+      if (kind !== LARGE) throw malformed("item of the sessions");
+      const large = { start: naturalFrom(fields[1]), result: codec.fromPlain(fields[2]) };
+      return { type: "large", index: naturalFrom(fields[0]), large };
+    },
+  };
+}
+
+function fieldsOf<Result>(session: Session<Result>, codec: ResultCodec<Result>): unknown[] {
+  const { id, key, lastActive, lastIndex, results } = session;
+  const records = [...results.entries()].map(([sequence, record]) =>
+    hasResult(record)
+      ? [sequence, record.index, codec.toPlain(record.result)]
+      : [sequence, record.index],
+  );
+  return [id, bytesOf(key), lastActive, lastIndex, results.lowest, records];
+}
+
+function sessionFrom<Result>(
+  [id, key, lastActive, lastIndex, lowest, records]: readonly unknown[],
+  codec: ResultCodec<Result>,
+): Session<Result> {
+  if (lowest === 0) throw malformed("session");
+  const results = new Ring<CachedResult<Result>>(naturalFrom(lowest));
+  for (const fields of arrayFrom(records)) addResult(results, codec, arrayFrom(fields));
+  const use = { lastActive: naturalFrom(lastActive), lastIndex: naturalFrom(lastIndex) };
+  return new Session({ id: naturalFrom(id), key: keyFrom(key), ...use }, results, 0);
+}
+
+function addResult<Result>(
+  results: Ring<CachedResult<Result>>,
+  codec: ResultCodec<Result>,
+  fields: readonly unknown[],
+): void {
+  const sequence = naturalFrom(fields[0]);
+  const fits = sequence >= results.lowest && sequence - results.lowest < MAX_WINDOW;
+  if (!fits || results.get(sequence) !== undefined) throw malformed("session");
+  const record = newRecord<Result>(naturalFrom(fields[1]));
+  results.set(sequence, record);
+  if (fields.length > 2) record.result = codec.fromPlain(fields[2]);
+}
+
+/** Encodes a key as bytes, because MessagePack would return it as a number and lose some of its bits. */
+function bytesOf(key: bigint): Uint8Array {
+  const writer = new ByteWriter(8);
+  writer.uint64(key);
+  return writer.bytes;
+}
+
+function keyFrom(value: unknown): bigint {
+  if (!(value instanceof Uint8Array) || value.length !== 8) throw malformed("session");
+  return new ByteReader(value).uint64();
+}

@@ -1,0 +1,368 @@
+/**
+ * Client sessions for any state machine (section 6.3 of the thesis). If a client sends a command again because it does
+ * not know the outcome, the command is applied only once, and each copy gets the first result.
+ *
+ * Copies are detected in log order with a table of sessions, which is part of the replicated state and of each
+ * snapshot. A client opens a session with a command and numbers its further commands 1, 2, 3 ... Each command also
+ * contains the lowest number that the client still waits for, and the table forgets all results below it.
+ *
+ * If the table cannot tell whether a command is a copy, or no longer has its result, the command is refused. It is
+ * never silently executed again. This happens if the session is unknown, if the client no longer waits for the number,
+ * or if the result was large and is no longer kept (`large-results.ts`).
+ *
+ * A refusal says something about *other* copies of the command only if it comes from the log. After "session-expired",
+ * no further copy takes effect, but an earlier one may have. If a node refuses a copy without appending it to its log,
+ * the other copies can still take effect.
+ */
+
+import type { LogIndex } from "../core/types.ts";
+import type { Wait } from "../interfaces/waiting.ts";
+import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
+import type {
+  AppliedCommand,
+  DurableState,
+  FullDiskAdvice,
+  StateMachine,
+} from "../interfaces/state-machine.ts";
+import type { Table, Tables } from "../interfaces/tables.ts";
+import { loadWhenOpen } from "../tables/load-when-open.ts";
+import { memoryTables } from "../tables/memory.ts";
+import { splitSnapshots } from "../tables/records.ts";
+import { isPromise } from "../util/promises.ts";
+import {
+  checkOptions,
+  hasMethods,
+  integer,
+  throwIfInvalid,
+  withDefaults,
+} from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import {
+  decodeSessionCommand,
+  DEFAULT_RESULTS_PER_SESSION,
+  encodeSessionCommand,
+} from "../protocol/session-command.ts";
+import type { SessionReference, NumberedCommand } from "../protocol/session-command.ts";
+import type {
+  Refused,
+  SessionClosed,
+  SessionOpened,
+  SessionResult,
+} from "../protocol/session-result.ts";
+import { MAX_WINDOW, newRecord, savedSessionsIn, SessionTable } from "./session-table.ts";
+import type { CachedResult, ResultCodec, SavedItem, Session } from "./session-table.ts";
+import { savedMarksIn, Timeline } from "./timeline.ts";
+import type { SavedMarks } from "./timeline.ts";
+
+/**
+ * Options for `withSessions`. They are part of the replicated state machine: they must be the same on every member, so
+ * change them only while all members are stopped.
+ */
+export interface SessionOptions<Result> {
+  /** A session expires if it is not used for longer than this, in milliseconds of cluster time. Default 1 hour. */
+  readonly sessionTimeoutMs?: number | undefined;
+  /**
+   * Maximum number of sessions, up to 2^20. To open another one, the least recently used session is removed. Default
+   * 10,000.
+   */
+  readonly maxSessions?: number | undefined;
+  /**
+   * Maximum number of results that are kept per session, up to 2^20. Default 1024. A command is refused if its number is
+   * at least this much above the lowest outstanding number. Of results larger than 64 bytes, only the last 4 MiB of all
+   * sessions together are kept.
+   */
+  readonly maxResultsPerSession?: number | undefined;
+  /**
+   * Converts results to plain data for snapshots, and back. Only needed if MessagePack cannot encode the results as
+   * they are.
+   */
+  readonly results?: ResultCodec<Result> | undefined;
+  /**
+   * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
+   * on disk.
+   */
+  readonly tables?: Tables | undefined;
+}
+
+const defaults = {
+  sessionTimeoutMs: 3_600_000,
+  maxSessions: 10_000,
+  maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
+};
+
+/** The rules of all options except `results` and `tables`. */
+export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResultsPerSession"> = {
+  sessionTimeoutMs: integer(1),
+  // Far below the maximum size of a `Map`. Exceeding that size would throw an exception on every member.
+  maxSessions: integer(1, 2 ** 20),
+  maxResultsPerSession: integer(1, MAX_WINDOW),
+};
+
+const CLOSED: SessionClosed = Object.freeze({ type: "closed" });
+const EXPIRED: Refused = Object.freeze({ type: "refused", reason: "session-expired" });
+const FORGOTTEN: Refused = Object.freeze({ type: "refused", reason: "sequence-forgotten" });
+const WINDOW_FULL: Refused = Object.freeze({ type: "refused", reason: "window-full" });
+const PLAIN = Object.freeze({ type: "plain" } as const);
+const INVALID: Refused = Object.freeze({ type: "refused", reason: "invalid-command" });
+
+/**
+ * Adds client sessions to a state machine. `apply` then expects commands that were encoded by `encodeSessionCommand`. Queries
+ * are passed on unchanged. `timeline` follows the commands, and is saved with the sessions. Throws `RAFT_INVALID_OPTION`.
+ */
+export function withSessions<Result, Query, Answer>(
+  machine: StateMachine<Result, Query, Answer>,
+  options: SessionOptions<Result> = {},
+  timeline: Timeline = new Timeline(),
+): StateMachine<LoggedResult<Result>, Query, Answer> {
+  return new SessionMachine(machine, options, timeline);
+}
+
+/** A plain command has the result of the state machine. All others have a `SessionResult`. */
+export type LoggedResult<Result> = Result | SessionResult<Result>;
+
+/** The result of a command, as far as it is known before the batch is executed. */
+type Admitted<Result> =
+  | SessionOpened
+  | SessionClosed
+  | Refused
+  /** The command is executed in this batch, or was executed before. */
+  | CachedResult<Result>
+  /** The command has no session. It is executed, and its result is not kept. */
+  | { readonly type: "plain" };
+
+class SessionMachine<Result, Query, Answer> implements StateMachine<
+  LoggedResult<Result>,
+  Query,
+  Answer
+> {
+  readonly name: string | undefined;
+  readonly durable: DurableState | undefined;
+  readonly formatVersion: number | undefined;
+  readonly #machine: StateMachine<Result, Query, Answer>;
+  readonly #limits: typeof defaults;
+  readonly #codec: ResultCodec<Result>;
+  /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
+  #tables: Tables;
+  readonly #isShared: boolean;
+  #saved: Table<SavedItem<Result>>;
+  #table: SessionTable<Result>;
+  readonly #timeline: Timeline;
+  #marks: SavedMarks;
+
+  constructor(
+    machine: StateMachine<Result, Query, Answer>,
+    options: SessionOptions<Result>,
+    timeline: Timeline,
+  ) {
+    throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
+    checkOptions(options, {
+      ...sessionRules,
+      results: hasMethods("toPlain", "fromPlain"),
+      tables: hasMethods("table", "snapshot", "restore"),
+    });
+    if (machine.durable !== undefined && options.tables === undefined)
+      throwIfInvalid(["tables is required, because the state machine keeps its state on disk"]);
+    if (machine.durable !== undefined && options.tables?.durable === undefined)
+      throwIfInvalid(["tables must be on disk, like the state: a restart would lose the sessions"]);
+    if (machine.durable === undefined && options.tables?.durable !== undefined)
+      throwIfInvalid(["the tables are on disk, so the state machine needs their property durable"]);
+    this.#machine = machine;
+    this.#limits = withDefaults(options, defaults);
+    this.#codec = options.results ?? {
+      toPlain: (result) => result,
+      fromPlain: (value) => value as Result,
+    };
+    this.#isShared = options.tables !== undefined;
+    this.#tables = options.tables ?? memoryTables();
+    this.#saved = savedSessionsIn(this.#tables, this.#codec);
+    this.#table = new SessionTable(this.#codec, this.#saved);
+    this.name = machine.name;
+    this.#timeline = timeline;
+    this.#marks = savedMarksIn(this.#tables);
+    this.formatVersion = machine.formatVersion;
+    this.durable = machine.durable && this.#withSessions(machine.durable);
+  }
+
+  /** Returns the durable state of the inner state machine, with the sessions as a part of it. */
+  #withSessions(durable: DurableState): DurableState {
+    return {
+      ...loadWhenOpen(durable, () => this.#load()),
+      flush: (index) => {
+        this.#table.save();
+        return durable.flush(index);
+      },
+    };
+  }
+
+  /**
+   * Passes all new commands to the state machine as a single batch. Then stores their results and answers the copies,
+   * both in log order, because a copy can be in the same batch as the command that was executed.
+   */
+  apply(
+    commands: readonly AppliedCommand[],
+  ): readonly LoggedResult<Result>[] | Promise<readonly LoggedResult<Result>[]> {
+    this.#timeline.onCommands(commands, this.#marks);
+    const fresh: AppliedCommand[] = [];
+    const admitted = commands.map((command) => this.#admit(command, fresh));
+    if (fresh.length === 0) return this.#answer(admitted, fresh, []);
+
+    const results = this.#machine.apply(fresh);
+    if (!isPromise(results)) return this.#answer(admitted, fresh, results);
+    return Promise.resolve(results).then((settled) => this.#answer(admitted, fresh, settled));
+  }
+
+  /** Encodes a command without a session. */
+  encodeCommand(command: Uint8Array): Uint8Array {
+    const payload = this.#machine.encodeCommand?.(command) ?? command;
+    return encodeSessionCommand({ type: "plain", payload });
+  }
+
+  /** A client needs a session to delete something, and the number of sessions is limited. */
+  whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
+    const command = decodeSessionCommand(payload);
+    if (command === undefined) return "refuse";
+    return "payload" in command ? whenDiskIsFull(this.#machine, command.payload) : "accept";
+  }
+
+  query(query: Query, index?: LogIndex): Answer | Wait | Promise<Answer | Wait> {
+    return this.#machine.query(query, index);
+  }
+
+  /** Returns the sessions as they are now, and the snapshot of the inner state machine. */
+  snapshot(): AsyncIterable<Uint8Array> {
+    this.#table.save();
+    const inner = this.#machine.snapshot();
+    return this.#isShared ? inner : concatenate(this.#tables.snapshot(), inner);
+  }
+
+  /**
+   * Replaces the state by that of a snapshot. Rejects with `RAFT_FORMAT_VERSION`, `RAFT_CORRUPT` or the error of the
+   * inner state machine. The sessions are unchanged then.
+   */
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    if (this.#isShared) {
+      await this.#machine.restore(chunks);
+    } else {
+      const { first, rest } = splitSnapshots(chunks);
+      const tables = memoryTables();
+      const saved = savedSessionsIn(tables, this.#codec);
+      const marks = savedMarksIn(tables);
+      await tables.restore(first);
+      await this.#machine.restore(rest);
+      this.#tables = tables;
+      this.#saved = saved;
+      this.#marks = marks;
+    }
+    await this.#load();
+  }
+
+  async #load(): Promise<void> {
+    this.#table = await SessionTable.load(this.#codec, this.#saved);
+    this.#timeline.load(this.#marks);
+  }
+
+  /** Returns the result of each command. `results` are those of the `fresh` commands, in the same order. */
+  #answer(
+    admitted: readonly Admitted<Result>[],
+    fresh: readonly AppliedCommand[],
+    results: readonly Result[],
+  ): readonly LoggedResult<Result>[] {
+    if (results.length !== fresh.length) {
+      const text = `the state machine returned ${results.length} results for ${fresh.length} commands`;
+      throw new RangeError(text);
+    }
+    let next = 0;
+    const answers = admitted.map((outcome) => {
+      switch (outcome.type) {
+        case "plain":
+          return results[next++] as Result;
+        case "applied": {
+          const isCopy = outcome.index !== fresh[next]?.index;
+          if (isCopy) return this.#table.answerOf(outcome);
+          return this.#table.fill(outcome, results[next++] as Result);
+        }
+        default:
+          return outcome;
+      }
+    });
+    this.#table.endBatch();
+    return answers;
+  }
+
+  /** Decides what happens to a command. Adds it to `fresh` if the state machine must execute it. */
+  #admit(command: AppliedCommand, fresh: AppliedCommand[]): Admitted<Result> {
+    this.#table.removeIdleSince(command.time - this.#limits.sessionTimeoutMs);
+    const decoded = decodeSessionCommand(command.payload);
+    if (decoded === undefined) return INVALID;
+    switch (decoded.type) {
+      case "plain":
+        fresh.push(withPayload(command, decoded.payload));
+        return PLAIN;
+      case "open":
+        this.#table.makeRoom(this.#limits.maxSessions);
+        this.#table.add(decoded.sessionKey, command);
+        return { type: "opened", sessionId: command.index };
+      case "close": {
+        const session = this.#find(decoded);
+        if (session !== undefined) this.#table.remove(session);
+        return CLOSED;
+      }
+      case "command":
+        return this.#admitOnce(decoded, command, fresh);
+    }
+  }
+
+  /** Finds a session by its id and key. In another log, the same id belongs to another client. */
+  #find({ sessionId, sessionKey }: SessionReference): Session<Result> | undefined {
+    const session = this.#table.get(sessionId);
+    return session?.key === sessionKey ? session : undefined;
+  }
+
+  #admitOnce(
+    decoded: NumberedCommand,
+    command: AppliedCommand,
+    fresh: AppliedCommand[],
+  ): Refused | CachedResult<Result> {
+    const { sequence, lowestOutstanding, payload } = decoded;
+    const found = this.#find(decoded);
+    if (found === undefined) return EXPIRED;
+
+    const session = this.#table.touch(found, command);
+    this.#table.forgetBelow(session, lowestOutstanding);
+    const first = session.results.get(sequence);
+    if (first !== undefined) return first;
+    if (sequence < session.results.lowest) return FORGOTTEN;
+    // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest
+    // number is always accepted.
+    if (sequence - session.results.lowest >= this.#limits.maxResultsPerSession) return WINDOW_FULL;
+
+    fresh.push(withPayload(command, payload));
+    const record = newRecord<Result>(command.index);
+    session.results.set(sequence, record);
+    return record;
+  }
+}
+
+function withPayload({ index, term, time }: AppliedCommand, payload: Uint8Array): AppliedCommand {
+  return { index, term, time, payload };
+}
+
+/**
+ * Concatenates two streams. Both are started at the first step, because a state machine may capture its state as late
+ * as that.
+ */
+async function* concatenate(
+  head: AsyncIterable<Uint8Array>,
+  tail: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  const chunks = tail[Symbol.asyncIterator]();
+  const first = chunks.next();
+  // An error is thrown when `first` is awaited below. Until then, it must not count as an unhandled rejection.
+  first.catch(() => undefined);
+  try {
+    yield* head;
+    for (let step = await first; step.done !== true; step = await chunks.next()) yield step.value;
+  } finally {
+    await chunks.return?.();
+  }
+}

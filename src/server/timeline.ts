@@ -1,0 +1,80 @@
+/**
+ * Marks that tell the log of a cluster from another one with the same beginning. If all members are started from older copies of their
+ * data, the cluster keeps its id, but uses log indexes and even terms a second time. Clients notice this by the marks
+ * (`timeline-check.ts`).
+ *
+ * Such a second timeline always begins with a new term, because its leader has just been started. So it is enough to mark the first
+ * commands of each term with a hash of their content and cluster time. The marks are replicated state, and outlast the log entries.
+ */
+
+import { crc32 } from "node:zlib";
+import type { LogIndex, Term } from "../core/types.ts";
+import type { AppliedCommand } from "../interfaces/state-machine.ts";
+import type { Table, Tables } from "../interfaces/tables.ts";
+import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import { MAX_MARKS } from "../protocol/responses.ts";
+import type { Mark } from "../protocol/responses.ts";
+
+/** One mark is not enough: the first command can be the same in both timelines, for example the expiry of a lease. */
+const MARKS_PER_TERM = 4;
+
+/** Number of bytes at the start of a command that are hashed. They contain the random key of its session. */
+const HASHED_BYTES = 256;
+
+const KEY = "marks";
+
+interface SavedMark extends Mark {
+  readonly term: Term;
+}
+
+export type SavedMarks = Table<readonly SavedMark[]>;
+
+/** Returns the table in which `Timeline` saves its marks. */
+export function savedMarksIn(tables: Tables): SavedMarks {
+  return tables.table<readonly SavedMark[]>("session-marks", {
+    encode: (marks) => encode(marks.map(({ index, term, hash }) => [index, term, hash])),
+    decode: (bytes) =>
+      arrayFrom(decode(bytes)).map((mark) => {
+        const [index, term, hash] = arrayFrom(mark);
+        return { index: naturalFrom(index), term: naturalFrom(term), hash: naturalFrom(hash) };
+      }),
+  });
+}
+
+export class Timeline {
+  #marks: readonly SavedMark[] = [];
+  #index: LogIndex = 0;
+
+  /** A log index that the state has reached. It is not lower than that of any mark. */
+  get index(): LogIndex {
+    return this.#index;
+  }
+
+  /** Returns the marks with a higher log index, in ascending order. Only the last `MAX_MARKS` are kept. */
+  marksAfter(index: LogIndex): readonly Mark[] {
+    return this.#marks.slice(this.#marks.findLastIndex((mark) => mark.index <= index) + 1);
+  }
+
+  load(saved: SavedMarks): void {
+    this.#marks = saved.get(KEY) ?? [];
+    this.#index = this.#marks.at(-1)?.index ?? 0;
+  }
+
+  /** Notes a batch of committed commands. */
+  onCommands(commands: readonly AppliedCommand[], saved: SavedMarks): void {
+    const last = commands.at(-1);
+    if (last === undefined) return;
+    this.#index = last.index;
+    if (this.#hasAllMarks(last.term)) return;
+    for (const { index, term, time, payload } of commands) {
+      if (this.#hasAllMarks(term)) continue;
+      const hash = crc32(payload.subarray(0, HASHED_BYTES), crc32(`${term}/${time}`));
+      this.#marks = [...this.#marks.slice(1 - MAX_MARKS), { index, term, hash }];
+    }
+    saved.set(KEY, this.#marks);
+  }
+
+  #hasAllMarks(term: Term): boolean {
+    return this.#marks.at(-MARKS_PER_TERM)?.term === term;
+  }
+}
