@@ -5,7 +5,8 @@
 import { setTimeout } from "node:timers/promises";
 import { KvClient } from "quorate/kv";
 
-const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? "127.0.0.1:7101");   // the cluster of "npm start"
+const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npm start"
+const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
 const stopping = new AbortController();
 process.once("SIGINT", () => stopping.abort());
 
