@@ -1,4 +1,5 @@
 // Tests the handler of a queue in simulated clusters. It fails on purpose, because the handler can charge a customer twice.
+// Then the simulator searches the shortest run that shows this, which takes about half a minute.
 // Run it: node examples/simulate-jobs.mjs
 
 import { simulate } from "quorate/sim";
