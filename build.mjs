@@ -3,31 +3,47 @@
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 
 const PROJECTS = ["tsconfig.json", "src/dashboard/page"];
 const FOLDERS = ["src", "sim", "bench"];
+/** Files of the pages for browsers, which the compiler does not copy. */
+const ASSETS = /\.(?:html|css|js)$/;
 const PROGRAM = "dist/src/cli/main.js";
 const STAMP = "dist/build.sha256";
 
-/** Returns a hash of the names and contents of these files, and of the files in these folders that match `pattern`. */
-function hashOf(files, folders, pattern) {
-  const found = folders
+/** Returns the files in these folders that match `pattern`. */
+function filesIn(folders, pattern) {
+  return folders
     .filter((folder) => existsSync(folder))
     .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => join(folder, name)))
-    .filter((path) => pattern.test(path));
+    .filter((path) => pattern.test(path))
+    .toSorted();
+}
+
+/** Returns a hash of the names and contents of these files. */
+function hashOf(files) {
   const hash = createHash("sha256");
-  for (const path of [...files, ...found.toSorted()])
+  for (const path of files)
     if (existsSync(path)) hash.update(`\0${path}\0`).update(readFileSync(path));
   return hash.digest("hex");
 }
 
 process.chdir(import.meta.dirname);
 const settings = ["build.mjs", "package.json", "package-lock.json", "tsconfig.json"];
-const sources = hashOf(settings, FOLDERS, /\.(?:ts|json)$/);
+const assets = filesIn(FOLDERS, ASSETS);
+const sources = hashOf([...settings, ...assets, ...filesIn(FOLDERS, /\.(?:ts|json)$/)]);
 const built = FOLDERS.map((folder) => join("dist", folder));
-const stamp = () => `${sources} ${hashOf([], built, /\.(?:js|ts)$/)}`;
+const stamp = () => `${sources} ${hashOf(filesIn(built, /\.(?:js|ts|html|css)$/))}`;
 
 if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   rmSync(STAMP, { force: true });
@@ -36,6 +52,7 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
     const { status } = spawnSync(process.execPath, compiler, { stdio: "inherit" });
     if (status !== 0) process.exit(status ?? 1);
   }
+  for (const path of assets) cpSync(path, join("dist", path));
   chmodSync(PROGRAM, 0o755);
   writeFileSync(STAMP, stamp());
 }

@@ -46,6 +46,9 @@ export async function build(
   symlinkSync(join(project, "node_modules"), join(folder, "node_modules"));
   mkdirSync(join(folder, "bench"), { recursive: true });
   mutate(folder, changes);
+  cpSync(join(sources, "sim/report/page"), join(folder, "dist/sim/report/page"), {
+    recursive: true,
+  });
   const compiler = join(project, "node_modules", "typescript", "bin", "tsc");
   try {
     await promisify(execFile)(process.execPath, [compiler, "-p", "tsconfig.json", ...FLAGS], {

@@ -2,7 +2,7 @@
  * A report of a run as a single HTML file without external resources. It shows nodes as lanes over time, messages as
  * arrows, terms and roles as colours, faults as shaded areas, and the violation.
  *
- * This file converts events to the data of the page. `report-page.ts` and `report-script.ts` draw it.
+ * This file converts events to the data of the page. `report-page.ts` and `page/script.js` draw it.
  */
 
 import type {

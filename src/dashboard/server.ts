@@ -5,9 +5,11 @@
 
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
+import { readdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
+import { extname } from "node:path";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { KvClient } from "../kv/client/client.ts";
@@ -16,7 +18,6 @@ import { TcpClientLink } from "../transport/tcp-client.ts";
 import { connectionLimits } from "../transport/tcp-limits.ts";
 import type { TlsOptions } from "../transport/tls.ts";
 import { BACKLOG, WaitingRoom } from "../transport/waiting-room.ts";
-import { pageFiles } from "./assets.ts";
 import { Collector } from "./collector.ts";
 import type { Playground } from "./playground.ts";
 import { answerGet, answerPost } from "./requests.ts";
@@ -134,7 +135,7 @@ export class Dashboard {
     }
     if (request.method !== "GET") return send(response, 405, "text/plain", "use GET or POST\n");
     if (path === "events") return this.#follow(response);
-    const file = this.#files.get(path);
+    const file = this.#files.get(path || "index.html");
     if (file !== undefined) return send(response, 200, file.type, file.text);
     return sendAnswer(response, await answerGet(this.#requests, path, searchParams));
   }
@@ -144,6 +145,24 @@ export class Dashboard {
     response.flushHeaders();
     if (!this.#collector.feed.add(response)) response.destroy();
   }
+}
+
+const TYPES: Readonly<Record<string, string>> = {
+  ".html": "text/html",
+  ".css": "text/css",
+  ".js": "text/javascript",
+};
+
+/** Returns the files of the page by their name. They are read once, so that a later build does not mix with them. */
+function pageFiles(): ReadonlyMap<string, { readonly type: string; readonly text: string }> {
+  const folder = new URL("page/", import.meta.url);
+  return new Map(
+    readdirSync(folder).flatMap((name) => {
+      const type = TYPES[extname(name)];
+      if (type === undefined) return [];
+      return [[name, { type, text: readFileSync(new URL(name, folder), "utf8") }] as const];
+    }),
+  );
 }
 
 const WRONG_TOKEN = "Open the link that quorate has printed: it contains a secret token.";

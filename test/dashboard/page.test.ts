@@ -140,7 +140,7 @@ test("the page answers only requests of this machine with the token, the right h
   expect(policy).not.toContain("unsafe");
 
   const wrongToken = `${origin}/${"x".repeat(32)}/`;
-  for (const url of [origin, wrongToken, `${wrongToken}events`, `${wrongToken}page/main.js`])
+  for (const url of [origin, wrongToken, `${wrongToken}events`, `${wrongToken}main.js`])
     expect((await ask(url)).statusCode).toBe(403);
   for (const headers of [
     { host: `attacker.example:${port}` },

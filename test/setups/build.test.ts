@@ -35,6 +35,9 @@ test("a build compiles only if a source, a setting or a result has changed, or t
   expect(build()).toBe("compiled two");
   write("tsconfig.json", "{}");
   expect(build()).toBe("compiled two");
+  write("src/page/style.css", "a {}");
+  expect(build()).toBe("compiled two");
+  expect(readFileSync(join(folder, "dist/src/page/style.css"), "utf8")).toBe("a {}");
   rmSync(program);
   expect(build()).toBe("compiled two");
   write("src/main.ts", "wrong");
