@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import type { KvClient } from "../../src/kv/index.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";

@@ -9,62 +9,62 @@ import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
 type Declare = (command: Command) => void;
 
 const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise<Declare>]>> = {
-  start: ["run a cluster on this machine", async () => (await import("./start-command.ts")).start],
+  start: ["run a cluster on this machine", async () => (await import("./commands/start.ts")).start],
   demo: [
     "kill a leader under load, and check that no write is lost",
-    async () => (await import("./demo-command.ts")).demo,
+    async () => (await import("./commands/demo.ts")).demo,
   ],
   node: [
     "run one member, for a cluster of several machines",
-    async () => (await import("./node-command.ts")).node,
+    async () => (await import("./commands/node.ts")).node,
   ],
   dashboard: [
     "show a running cluster in the browser",
-    async () => (await import("./dashboard-command.ts")).dashboard,
+    async () => (await import("./commands/dashboard.ts")).dashboard,
   ],
   status: [
     "show the leader and the state of each member",
-    async () => (await import("./status-command.ts")).status,
+    async () => (await import("./commands/status.ts")).status,
   ],
   members: [
     "list, add, remove and replace the members of a running cluster",
-    async () => (await import("./members-command.ts")).members,
+    async () => (await import("./commands/members.ts")).members,
   ],
   kv: [
     "read and write keys: get, put, delete, cas, range, watch",
-    async () => (await import("./kv-command.ts")).kv,
+    async () => (await import("./commands/kv.ts")).kv,
   ],
   locks: [
     "show who holds locks and who waits for them",
-    async () => (await import("./locks-command.ts")).locks,
+    async () => (await import("./commands/locks.ts")).locks,
   ],
   jobs: [
     "show and pause queues, and handle their jobs and dead letters",
-    async () => (await import("./jobs-command.ts")).jobs,
+    async () => (await import("./commands/jobs.ts")).jobs,
   ],
   schedules: [
     "show the schedules of jobs and their next occurrences",
-    async () => (await import("./schedules-command.ts")).schedules,
+    async () => (await import("./commands/schedules.ts")).schedules,
   ],
   log: [
     "show the log of a stopped member, and check it for damage",
-    async () => (await import("./log-command.ts")).log,
+    async () => (await import("./commands/log.ts")).log,
   ],
   report: [
     "write a file for a bug report, without keys and values",
-    async () => (await import("./report-command.ts")).report,
+    async () => (await import("./commands/status.ts")).report,
   ],
   backup: [
     "write the state of a cluster to a file",
-    async () => (await import("./backup-command.ts")).backup,
+    async () => (await import("./commands/backup.ts")).backup,
   ],
   restore: [
     "create a new cluster from a backup",
-    async () => (await import("./backup-command.ts")).restore,
+    async () => (await import("./commands/backup.ts")).restore,
   ],
   recover: [
     "create a new cluster from what is left after a majority was lost, or from volume snapshots",
-    async () => (await import("./recover-command.ts")).recover,
+    async () => (await import("./commands/recover.ts")).recover,
   ],
 };
 

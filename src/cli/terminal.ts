@@ -1,6 +1,7 @@
-/** Formats text for a terminal. */
+/** The terminal of a command: its output, and signals such as Ctrl-C. */
 
 import { styleText } from "node:util";
+import type { EventEmitter } from "node:events";
 
 export function print(text: string): void {
   process.stdout.write(`${text}\n`);
@@ -32,4 +33,15 @@ export function tableWithHeadings(
 ): string {
   const [first = "", ...lines] = table([headings, ...rows]).split("\n");
   return [styleText("bold", first), ...lines].join("\n");
+}
+
+/**
+ * Aborts at the first of these events of this process. Further ones are ignored, because a terminal and npm can both deliver
+ * the same Ctrl-C.
+ */
+export function abortOn(...events: readonly (NodeJS.Signals | "disconnect")[]): AbortSignal {
+  const controller = new AbortController();
+  const emitter: EventEmitter = process;
+  for (const event of events) emitter.on(event, () => controller.abort());
+  return controller.signal;
 }

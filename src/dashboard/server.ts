@@ -19,7 +19,7 @@ import { connectionLimits } from "../transport/tcp-limits.ts";
 import type { TlsOptions } from "../transport/tls.ts";
 import { BACKLOG, WaitingRoom } from "../transport/waiting-room.ts";
 import { Collector } from "./collector.ts";
-import type { Playground } from "./playground.ts";
+import type { Playground } from "./state.ts";
 import { answerGet, answerPost } from "./requests.ts";
 import type { PageAnswer, PageRequests } from "./requests.ts";
 

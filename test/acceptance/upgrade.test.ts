@@ -16,7 +16,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../bench/quorate/build.ts";
-import { LocalCluster } from "../../src/cli/local-cluster.ts";
+import { LocalCluster } from "../../src/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../src/errors.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";

@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { RaftClient } from "../../src/client/client.ts";
 import type { ClientHost } from "../../src/server/server.ts";
 import type { RemoteStatus } from "../../src/protocol/status.ts";

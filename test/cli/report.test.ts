@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";

@@ -13,9 +13,8 @@ import { fileURLToPath } from "node:url";
 import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
 import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
-import { LocalCluster, MEMBER_IDS } from "../../src/cli/local-cluster.ts";
-import { declareSettings, runMember } from "../../src/cli/node-command.ts";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort, LocalCluster, MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
+import { declareSettings, runMember } from "../../src/cli/commands/node.ts";
 import { runAndReport } from "../../src/cli/run.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 

@@ -3,7 +3,7 @@
 import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import {
   endpointsFrom,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Feed } from "../../src/dashboard/feed.ts";
+import { Feed } from "../../src/dashboard/collector.ts";
 import type { DashboardState } from "../../src/dashboard/state.ts";
 
 const STATE: DashboardState = {

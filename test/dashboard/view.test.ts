@@ -2,11 +2,10 @@
 
 import { expect, test } from "vitest";
 import type { RemoteStatus } from "../../src/protocol/status.ts";
-import { Load } from "../../src/dashboard/load.ts";
+import { Load, Timeline, TIMELINE_MS } from "../../src/dashboard/timeline.ts";
 import { knownMembers, viewOf } from "../../src/dashboard/members.ts";
 import type { Answer } from "../../src/dashboard/members.ts";
 import { nextDueIn } from "../../src/dashboard/queues.ts";
-import { Timeline, TIMELINE_MS } from "../../src/dashboard/timeline.ts";
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,

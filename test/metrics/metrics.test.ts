@@ -11,7 +11,7 @@ import {
 } from "@opentelemetry/sdk-metrics";
 import { Counter } from "prom-client";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { Metrics } from "../../src/metrics/index.ts";

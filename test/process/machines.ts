@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../src/errors.ts";
 import type { MemberChange, MembersChanged } from "../../src/interfaces/members.ts";
 import { PATIENCE_MS, temporaryFolder } from "../cli/support.ts";

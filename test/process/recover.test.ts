@@ -2,8 +2,7 @@
 
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { MEMBER_IDS } from "../../src/cli/local-cluster.ts";
-import { freeBasePort } from "../../src/cli/ports.ts";
+import { freeBasePort, MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import {
   PATIENCE_MS,

@@ -1,8 +1,7 @@
 /** The load of the cluster, and the counter that shows whether writes were lost. */
 
 import type { CounterState, DashboardState, LoadPoint } from "../state.ts";
-import { find, make, setText } from "./dom.ts";
-import { count, milliseconds } from "./format.ts";
+import { count, find, make, milliseconds, setText } from "./dom.ts";
 
 const SVG = "http://www.w3.org/2000/svg";
 const WIDTH = 300;

@@ -1,8 +1,7 @@
 /** The locks with their holders and the processes that wait. */
 
 import type { DashboardState, LockHolder, LockState } from "../state.ts";
-import { find, make, Rows, setText } from "./dom.ts";
-import { duration } from "./format.ts";
+import { duration, find, make, Rows, setText } from "./dom.ts";
 
 const rows = new Rows<LockState>(
   find("#locks ul"),

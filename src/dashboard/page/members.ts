@@ -2,10 +2,8 @@
 
 import type { Control, DashboardState, Member, Span } from "../state.ts";
 import { post } from "./connection.ts";
-import { button, find, make, Rows, setText } from "./dom.ts";
+import { button, count, find, make, Rows, setText, size, timeOfDay } from "./dom.ts";
 import type { Row } from "./dom.ts";
-import { count, size, timeOfDay } from "./format.ts";
-import { showMessage } from "./message.ts";
 
 /** The word on a button, and what it asks the dashboard to do. */
 type Action = readonly [word: string, action: string];
@@ -169,4 +167,13 @@ function createSpan({ span: { from, state, term } }: ShownSpan): Row<ShownSpan> 
       element.title = `${what}, ${timeOfDay(now - from)} to ${end}`;
     },
   };
+}
+
+// The line that says why an action has failed.
+
+/** Shows a problem, or hides the last one if there is none. */
+export function showMessage(problem: string | undefined): void {
+  const place = find("#message");
+  setText(place, problem ?? "");
+  place.hidden = problem === undefined;
 }

@@ -2,9 +2,8 @@
 
 import type { DashboardState, QueueJobs, QueueState } from "../state.ts";
 import { get } from "./connection.ts";
-import { find, make, Rows, setText } from "./dom.ts";
+import { count, duration, find, make, Rows, setText } from "./dom.ts";
 import type { Row } from "./dom.ts";
-import { count, duration } from "./format.ts";
 
 /** Interval at which the jobs of an open queue are read. */
 const INTERVAL_MS = 2000;

@@ -1,8 +1,7 @@
-/** One sentence about the cluster, which an operator reads first. */
+/** One sentence about the cluster, which an operator reads first, and the list of what has happened. */
 
-import type { DashboardState, Member } from "../state.ts";
-import { find, setText } from "./dom.ts";
-import { list } from "./format.ts";
+import type { DashboardState, Member, Note } from "../state.ts";
+import { find, list, make, Rows, setText, timeOfDay } from "./dom.ts";
 import { isDiskAlmostFull } from "./members.ts";
 
 interface Summary {
@@ -85,4 +84,20 @@ function withoutCluster(members: readonly Member[]): Summary {
         title: "No member answers",
         text: "Check the endpoints and the certificates.",
       };
+}
+
+// The list of what has happened.
+
+const rows = new Rows<Note & { readonly agoMs: number }>(
+  find("#notes ol"),
+  ({ at, text }) => `${at} ${text}`,
+  ({ agoMs, text, type }) => {
+    const time = make("time", "", timeOfDay(agoMs));
+    return { element: make("li", type, make("span", "sign"), time, make("span", "", text)) };
+  },
+);
+
+export function showNotes({ notes, now }: DashboardState): void {
+  rows.show(notes.map((note) => ({ ...note, agoMs: now - note.at })));
+  find("#notes .empty").hidden = notes.length > 0;
 }

@@ -3,7 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { queueMetrics } from "../../../src/cli/queue-metrics.ts";
+import { queueMetrics } from "../../../src/cli/commands/queue-metrics.ts";
 import type { RaftError } from "../../../src/errors.ts";
 import { KvClient } from "../../../src/kv/client/client.ts";
 import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";

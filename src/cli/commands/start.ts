@@ -5,23 +5,22 @@ import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
 import type { Command } from "commander";
-import { Dashboard } from "../dashboard/server.ts";
-import { isRaftError, RaftError } from "../errors.ts";
-import { onAbort } from "../util/abort.ts";
-import { KvClient } from "../kv/client/client.ts";
+import { Dashboard } from "../../dashboard/server.ts";
+import { isRaftError, RaftError } from "../../errors.ts";
+import { onAbort } from "../../util/abort.ts";
+import { KvClient } from "../../kv/client/client.ts";
 import {
   DEFAULT_BASE_PORT,
   DEFAULT_ENDPOINTS,
   DURATION,
   integerOption,
   textOption,
-} from "./arguments.ts";
-import { describeFailure, Exit } from "./failures.ts";
-import { LocalCluster, MEMBER_IDS, memberIds } from "./local-cluster.ts";
-import type { Leadership } from "./local-cluster.ts";
-import { LocalPlayground } from "./playground.ts";
-import { abortOn } from "./signals.ts";
-import { print, table } from "./terminal.ts";
+} from "../arguments.ts";
+import { describeFailure, Exit } from "../failures.ts";
+import { LocalCluster, MEMBER_IDS, memberIds } from "../local-cluster/cluster.ts";
+import type { Leadership } from "../local-cluster/cluster.ts";
+import { LocalPlayground } from "../local-cluster/playground.ts";
+import { abortOn, print, table } from "../terminal.ts";
 
 /** Delay before a killed member is restarted. It limits the load if the member is killed again and again. */
 const RESTART_DELAY_MS = 1000;

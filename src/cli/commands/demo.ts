@@ -6,14 +6,13 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
 import type { Command } from "commander";
-import { RaftError } from "../errors.ts";
-import { systemClock } from "../interfaces/clock.ts";
-import { integerOption } from "./arguments.ts";
-import { CounterLoad } from "./counter-load.ts";
-import { Exit } from "./failures.ts";
-import { LocalCluster } from "./local-cluster.ts";
-import { abortOn } from "./signals.ts";
-import { print } from "./terminal.ts";
+import { RaftError } from "../../errors.ts";
+import { systemClock } from "../../interfaces/clock.ts";
+import { integerOption } from "../arguments.ts";
+import { Exit } from "../failures.ts";
+import { LocalCluster } from "../local-cluster/cluster.ts";
+import { abortOn, print } from "../terminal.ts";
+import { KvClient } from "../../kv/client/client.ts";
 
 /** Maximum duration of each step. Steps take about a second, but a busy machine needs longer. */
 const PATIENCE_MS = 30_000;
@@ -138,4 +137,78 @@ async function check(cluster: LocalCluster, load: CounterLoad): Promise<void> {
 /** Formats a number with separators and without decimals. */
 function count(value: number): string {
   return Math.round(value).toLocaleString("en-US");
+}
+
+// The load of `quorate demo`: writers that each increment a counter of their own.
+
+const WRITERS = 64;
+
+export class CounterLoad {
+  /** Longest time between two acknowledged increments, in milliseconds. The caller can set it back to 0. */
+  longestPauseMs = 0;
+  /** Number of acknowledged increments of each counter. */
+  readonly counters: Map<string, number> = new Map();
+  readonly #timeoutMs: number;
+  readonly #client: KvClient;
+  readonly #writing: Promise<unknown>;
+  #isStopping = false;
+  #lastIndex = 0;
+  #lastTimeMs = systemClock.now();
+
+  /** Starts the writers. `timeoutMs` limits every increment and every check. */
+  constructor(endpoints: readonly string[], timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+    // The retries are short, so that the measured pause is that of the cluster.
+    this.#client = KvClient.connect({ endpoints, timeoutMs, retryMaxMs: 50 });
+    this.#writing = Promise.all(
+      Array.from({ length: WRITERS }, (_, writer) => this.#write(`counter-${writer}`)),
+    );
+    // `stop` rejects with the error.
+    this.#writing.catch(() => undefined);
+  }
+
+  /** Waits for the running increments. Rejects if one has failed. */
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    try {
+      await this.#writing;
+    } finally {
+      await this.#client.close();
+    }
+  }
+
+  /** Number of all acknowledged increments. */
+  get acknowledged(): number {
+    return [...this.counters.values()].reduce((sum, value) => sum + value, 0);
+  }
+
+  async increment(key: string): Promise<void> {
+    const { index } = await this.#client.increment(key);
+    const now = systemClock.now();
+    this.counters.set(key, (this.counters.get(key) ?? 0) + 1);
+    this.longestPauseMs = Math.max(this.longestPauseMs, now - this.#lastTimeMs);
+    this.#lastTimeMs = now;
+    this.#lastIndex = Math.max(this.#lastIndex, index);
+  }
+
+  /** Returns the counters of the member at `endpoint` once it has applied all acknowledged increments. */
+  async countersAt(endpoint: string): Promise<ReadonlyMap<string, unknown>> {
+    const index = this.#lastIndex;
+    const signal = AbortSignal.timeout(this.#timeoutMs);
+    const client = KvClient.connect([endpoint]);
+    try {
+      for (;;) {
+        const found = await client.range({ limit: 1000 }, { consistency: "local", signal });
+        if (found.index >= index)
+          return new Map(found.entries.map(({ key, value }) => [key, value]));
+        await delay(5);
+      }
+    } finally {
+      await client.close();
+    }
+  }
+
+  async #write(key: string): Promise<void> {
+    while (!this.#isStopping) await this.increment(key);
+  }
 }

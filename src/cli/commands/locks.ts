@@ -1,14 +1,14 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
 import type { Command } from "commander";
-import { CoordinationCalls } from "../kv/client/coordination-calls.ts";
-import type { LockEntry, LockList } from "../kv/protocol/locks.ts";
-import { storeCalls } from "../kv/client/calls.ts";
-import { asClient } from "./arguments.ts";
-import { call } from "./call.ts";
-import type { Answer } from "./call.ts";
-import { UsageError } from "./failures.ts";
-import { durationOf, tableWithHeadings } from "./terminal.ts";
+import { CoordinationCalls } from "../../kv/client/coordination-calls.ts";
+import type { LockEntry, LockList } from "../../kv/protocol/locks.ts";
+import { storeCalls } from "../../kv/client/calls.ts";
+import { asClient } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { UsageError } from "../failures.ts";
+import { durationOf, tableWithHeadings } from "../terminal.ts";
 
 /** Number of entries that are requested at a time. */
 const PAGE = 1000;

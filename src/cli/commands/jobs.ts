@@ -1,21 +1,21 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
 import type { Command } from "commander";
-import type { Calls } from "../client/calls.ts";
-import type { KvCommand, KvResult } from "../kv/protocol/commands.ts";
+import type { Calls } from "../../client/calls.ts";
+import type { KvCommand, KvResult } from "../../kv/protocol/commands.ts";
 import {
   deleteDeadLetters,
   listDeadLetters,
   listJobs,
   listQueues,
-} from "../kv/client/jobs/lists.ts";
-import { MAX_DEAD_LETTERS } from "../kv/machine/jobs/pace.ts";
-import type { JobList, JobStatus, QueueStatus } from "../kv/protocol/jobs.ts";
-import { proposeCommand, storeCalls } from "../kv/client/calls.ts";
-import { asClient } from "./arguments.ts";
-import { call } from "./call.ts";
-import type { Answer } from "./call.ts";
-import { durationOf, tableWithHeadings } from "./terminal.ts";
+} from "../../kv/client/jobs/lists.ts";
+import { MAX_DEAD_LETTERS } from "../../kv/machine/jobs/pace.ts";
+import type { JobList, JobStatus, QueueStatus } from "../../kv/protocol/jobs.ts";
+import { proposeCommand, storeCalls } from "../../kv/client/calls.ts";
+import { asClient } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { durationOf, tableWithHeadings } from "../terminal.ts";
 
 /** The output of a command. */
 interface Output extends Answer {

@@ -1,8 +1,8 @@
 /** The metrics of queues, which `quorate node` adds to those of the member. */
 
-import type { QueueStatus } from "../kv/protocol/jobs.ts";
-import { Metric } from "../metrics/prometheus.ts";
-import type { RaftNode } from "../node/node.ts";
+import type { QueueStatus } from "../../kv/protocol/jobs.ts";
+import { Metric } from "../../metrics/prometheus.ts";
+import type { RaftNode } from "../../node/node.ts";
 
 /** Maximum number of queues that are reported. */
 const MAX_QUEUES = 1000;

@@ -1,17 +1,17 @@
 /** `quorate backup` writes the state of a cluster to a file, and `quorate restore` creates a new cluster from it. */
 
 import type { Command } from "commander";
-import { receiveBackup } from "../client/backup-receiver.ts";
-import { isRaftError, RaftError } from "../errors.ts";
-import { systemClock } from "../interfaces/clock.ts";
-import type { CapturedState } from "../interfaces/state-machine.ts";
-import { STORE_NAME } from "../kv/protocol/commands.ts";
-import { foundFrom } from "../node/members/recovery.ts";
-import { fileStorage } from "../storage/file-storage.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
-import { onAbort } from "../util/abort.ts";
-import { identifier, throwIfInvalid } from "../util/check-options.ts";
-import { systemRandom } from "../util/random.ts";
+import { receiveBackup } from "../../client/backup-receiver.ts";
+import { isRaftError, RaftError } from "../../errors.ts";
+import { systemClock } from "../../interfaces/clock.ts";
+import type { CapturedState } from "../../interfaces/state-machine.ts";
+import { STORE_NAME } from "../../kv/protocol/commands.ts";
+import { foundFrom } from "../../node/members/recovery.ts";
+import { fileStorage } from "../../storage/file-storage.ts";
+import { TcpClientLink } from "../../transport/tcp-client.ts";
+import { onAbort } from "../../util/abort.ts";
+import { identifier, throwIfInvalid } from "../../util/check-options.ts";
+import { systemRandom } from "../../util/random.ts";
 import {
   addresses,
   asClient,
@@ -20,13 +20,12 @@ import {
   DEFAULT_CLUSTER_ID,
   fileFrom,
   textOption,
-} from "./arguments.ts";
-import type { ClientFlags } from "./arguments.ts";
-import { assertAbsent, readBackup, writeBackup } from "./backup-file.ts";
-import { finishReplacement, hasData, replaceData } from "./data-folder.ts";
-import { describeFailure, Exit } from "./failures.ts";
-import { abortOn } from "./signals.ts";
-import { print } from "./terminal.ts";
+} from "../arguments.ts";
+import type { ClientFlags } from "../arguments.ts";
+import { assertAbsent, readBackup, writeBackup } from "../data-folder/backup-file.ts";
+import { finishReplacement, hasData, replaceData } from "../data-folder/data-folder.ts";
+import { describeFailure, Exit } from "../failures.ts";
+import { abortOn, print } from "../terminal.ts";
 
 export function backup(command: Command): void {
   asClient(command)

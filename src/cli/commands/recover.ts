@@ -2,19 +2,25 @@
 
 import { basename, resolve } from "node:path";
 import type { Command } from "commander";
-import { membersOf } from "../core/membership.ts";
-import { isRaftError, RaftError } from "../errors.ts";
-import type { Storage } from "../interfaces/storage.ts";
-import { STORE_NAME } from "../kv/protocol/commands.ts";
-import { idOf } from "../node/members/members.ts";
-import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/members/recovery.ts";
-import type { Survivor } from "../node/members/recovery.ts";
-import { fileStorage } from "../storage/file-storage.ts";
-import { randomId, systemRandom } from "../util/random.ts";
-import { clusterIdOption, itemsOf, textOption } from "./arguments.ts";
-import { finishReplacement, hasData, OLD_DATA, replaceData, storeIn } from "./data-folder.ts";
-import { UsageError } from "./failures.ts";
-import { print } from "./terminal.ts";
+import { membersOf } from "../../core/membership.ts";
+import { isRaftError, RaftError } from "../../errors.ts";
+import type { Storage } from "../../interfaces/storage.ts";
+import { STORE_NAME } from "../../kv/protocol/commands.ts";
+import { idOf } from "../../node/members/members.ts";
+import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../../node/members/recovery.ts";
+import type { Survivor } from "../../node/members/recovery.ts";
+import { fileStorage } from "../../storage/file-storage.ts";
+import { randomId, systemRandom } from "../../util/random.ts";
+import { clusterIdOption, itemsOf, textOption } from "../arguments.ts";
+import {
+  finishReplacement,
+  hasData,
+  OLD_DATA,
+  replaceData,
+  storeIn,
+} from "../data-folder/data-folder.ts";
+import { UsageError } from "../failures.ts";
+import { print } from "../terminal.ts";
 
 export interface RecoverOptions {
   /** The members that are left. */

@@ -1,13 +1,13 @@
 /** `quorate schedules`: lists the schedules of jobs with their next occurrences. */
 
 import type { Command } from "commander";
-import type { Calls } from "../client/calls.ts";
-import { listSchedules } from "../kv/client/jobs/schedules.ts";
-import { storeCalls } from "../kv/client/calls.ts";
-import { asClient } from "./arguments.ts";
-import { call } from "./call.ts";
-import type { Answer } from "./call.ts";
-import { tableWithHeadings } from "./terminal.ts";
+import type { Calls } from "../../client/calls.ts";
+import { listSchedules } from "../../kv/client/jobs/schedules.ts";
+import { storeCalls } from "../../kv/client/calls.ts";
+import { asClient } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { tableWithHeadings } from "../terminal.ts";
 
 const HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT"];
 

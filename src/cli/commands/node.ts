@@ -2,18 +2,24 @@
 
 import { once } from "node:events";
 import type { Command } from "commander";
-import { isRaftError, messageOf } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
-import type { Logger } from "../interfaces/logger.ts";
-import type { Transport } from "../interfaces/transport.ts";
-import { RaftNode } from "../node/node.ts";
-import type { MemberOptions } from "../node/options.ts";
-import { fileStorage } from "../storage/file-storage.ts";
-import type { FileStorageOptions } from "../storage/file-storage.ts";
-import { TcpTransport } from "../transport/tcp.ts";
-import type { TcpTransportOptions } from "../transport/tcp.ts";
-import { returnFreedMemory } from "../util/free-memory.ts";
-import { callLibc } from "../util/libc.ts";
+import { isRaftError, messageOf } from "../../errors.ts";
+import type { RaftError } from "../../errors.ts";
+import type { Logger } from "../../interfaces/logger.ts";
+import type {
+  PeerIdentity,
+  PeerMessage,
+  Transport,
+  TransportContext,
+  TransportHandler,
+} from "../../interfaces/transport.ts";
+import { RaftNode } from "../../node/node.ts";
+import type { MemberOptions } from "../../node/options.ts";
+import { fileStorage } from "../../storage/file-storage.ts";
+import type { FileStorageOptions } from "../../storage/file-storage.ts";
+import { TcpTransport } from "../../transport/tcp.ts";
+import type { TcpTransportOptions } from "../../transport/tcp.ts";
+import { returnFreedMemory } from "../../util/free-memory.ts";
+import { callLibc } from "../../util/libc.ts";
 import {
   addresses,
   clusterIdOption,
@@ -22,14 +28,13 @@ import {
   peers,
   textOption,
   tlsFrom,
-} from "./arguments.ts";
-import { assertNotHalfReplaced, storeIn } from "./data-folder.ts";
-import { UsageError } from "./failures.ts";
+} from "../arguments.ts";
+import { assertNotHalfReplaced, storeIn } from "../data-folder/data-folder.ts";
+import { UsageError } from "../failures.ts";
 import { HealthServer } from "./health-server.ts";
 import { queueMetrics } from "./queue-metrics.ts";
-import type { MemberEvent, PeersMessage } from "./member-process.ts";
-import { SeparableTransport } from "./separable-transport.ts";
-import { abortOn } from "./signals.ts";
+import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
+import { abortOn } from "../terminal.ts";
 
 const MIB = 1024 * 1024;
 
@@ -343,4 +348,44 @@ function lineLogger(id: string, log: MemberHost["log"]): Logger {
     warn: (message) => write("warn ", message),
     error: (message) => write("error", message),
   };
+}
+
+// A transport that can lose all messages between this member and the others.
+
+export class SeparableTransport implements Transport {
+  /** Whether messages arrive. Clients can connect in both cases. */
+  areReachable = true;
+  readonly #transport: Transport;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  start(context: TransportContext, handler: TransportHandler): Promise<void> {
+    return this.#transport.start(context, {
+      onMessage: (message) => {
+        if (this.areReachable) handler.onMessage(message);
+      },
+      introduce: () => handler.introduce(),
+      admitPeer: (peer) => handler.admitPeer(peer),
+      onRefused: (peer, refusal) => handler.onRefused(peer, refusal),
+      onClient: (connection) => handler.onClient(connection),
+    });
+  }
+
+  send(message: PeerMessage): void {
+    if (this.areReachable) this.#transport.send(message);
+  }
+
+  setPeers(...peers: Parameters<Transport["setPeers"]>): void {
+    this.#transport.setPeers(...peers);
+  }
+
+  identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
+    return this.#transport.identify(address, signal);
+  }
+
+  close(): Promise<void> {
+    return this.#transport.close();
+  }
 }

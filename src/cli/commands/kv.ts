@@ -1,19 +1,18 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
 import type { Command } from "commander";
-import type { KvValue } from "../kv/protocol/values.ts";
-import { MAX_KEY_TTL_MS } from "../kv/protocol/keys.ts";
-import type { Expectation } from "../kv/protocol/keys.ts";
-import { KvClient } from "../kv/client/client.ts";
-import type { KvWrite, PutOptions } from "../kv/client/keys.ts";
-import type { VersionedValue } from "../kv/protocol/results.ts";
-import type { KvEvent } from "../kv/client/watch.ts";
-import { asClient, integerOption } from "./arguments.ts";
-import { call } from "./call.ts";
-import type { Answer } from "./call.ts";
-import { UsageError } from "./failures.ts";
-import { abortOn } from "./signals.ts";
-import { print } from "./terminal.ts";
+import type { KvValue } from "../../kv/protocol/values.ts";
+import { MAX_KEY_TTL_MS } from "../../kv/protocol/keys.ts";
+import type { Expectation } from "../../kv/protocol/keys.ts";
+import { KvClient } from "../../kv/client/client.ts";
+import type { KvWrite, PutOptions } from "../../kv/client/keys.ts";
+import type { VersionedValue } from "../../kv/protocol/results.ts";
+import type { KvEvent } from "../../kv/client/watch.ts";
+import { asClient, integerOption } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { UsageError } from "../failures.ts";
+import { abortOn, print } from "../terminal.ts";
 
 /** Options of the actions that write a value. */
 interface WriteFlags {

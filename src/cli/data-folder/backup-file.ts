@@ -14,10 +14,10 @@ import { open, rename, rm, stat } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { crc32 } from "node:zlib";
-import { RaftError, storageFailure } from "../errors.ts";
-import type { CapturedState } from "../interfaces/state-machine.ts";
-import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
-import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
+import { RaftError, storageFailure } from "../../errors.ts";
+import type { CapturedState } from "../../interfaces/state-machine.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
+import { PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
 
 const FORMAT = "quorate-backup";
 const VERSION = 3;

@@ -2,10 +2,9 @@
 
 import { once } from "node:events";
 import type { Command } from "commander";
-import { Dashboard } from "../dashboard/server.ts";
-import { clientSettings, connecting, integerOption } from "./arguments.ts";
-import { abortOn } from "./signals.ts";
-import { print } from "./terminal.ts";
+import { Dashboard } from "../../dashboard/server.ts";
+import { clientSettings, connecting, integerOption } from "../arguments.ts";
+import { abortOn, print } from "../terminal.ts";
 
 export function dashboard(command: Command): void {
   connecting(command)
