@@ -5,11 +5,14 @@ import type { ChildProcess } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import type { FromChild, Job, LeaseJob, LoadResult, WatchJob } from "./load/job.ts";
+import type { FromChild, Job, LoadResult, ProbeJob, WatchJob } from "./load/job.ts";
 
 interface ChildEvents {
   message: [FromChild];
 }
+
+/** Number of characters that are kept of the error output of a process. */
+const MAX_ERROR_LENGTH = 2000;
 
 /** All running child processes. */
 const alive = new Set<ChildProcess>();
@@ -43,16 +46,22 @@ export class Child extends EventEmitter<ChildEvents> {
   isLeader = false;
   /** Time that a member took to open its log. */
   openMs = 0;
-  /** Longest time that a member has reported its event loop as blocked. */
-  longestBlockMs = 0;
   #appliedMs: number | undefined;
+  #errorOutput = "";
 
   private constructor(child: ChildProcess) {
     super();
     this.#process = child;
     this.#name = child.spawnargs.join(" ");
     if (child.stdout === null) throw new Error("it has no standard output");
+    // A write to a process that has ended fails. `until` reports this.
+    child.stdin?.on("error", () => undefined);
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+      this.#errorOutput = (this.#errorOutput + text).slice(-MAX_ERROR_LENGTH);
+    });
     createInterface({ input: child.stdout }).on("line", (line) => {
+      // `quorate node` also prints text.
+      if (!line.startsWith("{")) return;
       const message = JSON.parse(line) as FromChild;
       this.#heard(message);
       this.emit("message", message);
@@ -67,8 +76,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Starts a command. Rejects with its output if it ends before it is ready. */
   static async start(command: string, args: readonly string[]): Promise<Child> {
-    const stdio = ["pipe", "pipe", "inherit"] as const;
-    const child = new Child(watched(spawn(command, args, { stdio: [...stdio] })));
+    const child = new Child(watched(spawn(command, args)));
     const first = await child.until(({ type }) => type === "ready" || type === "error");
     if (first.type === "error") throw new Error(first.message);
     return child;
@@ -78,9 +86,14 @@ export class Child extends EventEmitter<ChildEvents> {
     return this.#process.pid ?? 0;
   }
 
+  /** The end of what the process has printed to its standard error. */
+  get errorOutput(): string {
+    return this.#errorOutput;
+  }
+
   /** Runs a job. Calls `onMoment` when the measured time begins and ends. */
   async run(
-    job: Job | WatchJob | LeaseJob,
+    job: Job | WatchJob | ProbeJob,
     onMoment: (moment: "begin" | "end") => void = () => undefined,
   ): Promise<LoadResult> {
     const watch = ({ type }: FromChild): void => {
@@ -110,28 +123,27 @@ export class Child extends EventEmitter<ChildEvents> {
   /** Resolves with the next message for which `wanted` returns true. Rejects if the process ends first. */
   until(wanted: (message: FromChild) => boolean, signal?: AbortSignal): Promise<FromChild> {
     return new Promise((resolve, reject) => {
+      this.throwIfEnded();
       const end = (settle: () => void): void => {
         this.off("message", onMessage);
-        this.#process.off("exit", onExit);
+        this.#process.off("close", onExit);
         signal?.removeEventListener("abort", onAbort);
         settle();
       };
       const onMessage = (message: FromChild): void => {
         if (wanted(message)) end(() => resolve(message));
       };
-      const onExit = (): void => end(() => reject(new Error(`${this.#name} has ended`)));
+      const onExit = (): void => end(() => reject(this.#ended()));
       const onAbort = (): void => end(() => reject(new Error(`${this.#name} was given up`)));
       this.on("message", onMessage);
-      this.#process.on("exit", onExit);
+      this.#process.on("close", onExit);
       signal?.addEventListener("abort", onAbort);
     });
   }
 
-  /** Resolves when a member that was started with `memory-watch.ts` has collected its garbage. */
-  async collectGarbage(): Promise<void> {
-    const collected = this.until(({ type }) => type === "collected");
-    this.#process.kill("SIGUSR2");
-    await collected;
+  /** Throws with the last error output of the process if it has ended. */
+  throwIfEnded(): void {
+    if (!alive.has(this.#process)) throw this.#ended();
   }
 
   /** Closes its standard input and waits until the process has ended. */
@@ -146,8 +158,10 @@ export class Child extends EventEmitter<ChildEvents> {
     if (message.type === "role") this.isLeader = message.role === "leader";
     if (message.type === "ready") this.openMs = message.openMs ?? 0;
     if (message.type === "applied") this.#appliedMs = message.afterMs;
-    if (message.type === "blocked")
-      this.longestBlockMs = Math.max(this.longestBlockMs, message.longestMs);
+  }
+
+  #ended(): Error {
+    return new Error(`${this.#errorOutput}${this.#name} has ended`);
   }
 
   /** Sends SIGKILL and waits until the process has ended. */

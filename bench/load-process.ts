@@ -1,6 +1,6 @@
 /**
- * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT` or `load-process.js quorate DIST ENDPOINT...`, where
- * DIST is the URL of the folder with the client.
+ * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT` or `load-process.js quorate FOLDER ENDPOINT...`, where
+ * FOLDER has the build of the client.
  */
 
 import { BareTarget } from "./bare/target.ts";
@@ -22,5 +22,5 @@ async function targetOf(): Promise<Target> {
   const [first = "", ...endpoints] = args;
   if (kind === "bare") return new BareTarget(first);
   if (kind === "redis") return new RedisTarget(first);
-  return new QuorateTarget(await clientsOf({ dist: first }), endpoints);
+  return new QuorateTarget(await clientsOf(first), endpoints);
 }

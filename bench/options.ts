@@ -1,30 +1,113 @@
-/** Command-line options of the benchmark. */
+/** Command-line options of the benchmark, and the plans that they choose. */
 
 import { parseArgs } from "node:util";
-import { FULL, QUICK, SECTIONS } from "./plan.ts";
-import type { Plan, Section } from "./plan.ts";
+import { messageOf } from "../src/errors.ts";
+
+/** All sections, in the order in which they run. Those before `failover` share their clusters. */
+export const SECTIONS = [
+  "writes",
+  "reads",
+  "latency",
+  "sockets",
+  "locks",
+  "jobs",
+  "watch",
+  "failover",
+  "embedded",
+  "members",
+  "values",
+  "log",
+  "store",
+  "memory",
+  "core",
+] as const;
+
+export type Section = (typeof SECTIONS)[number];
+
+export interface Plan {
+  readonly sections: readonly Section[];
+  /** Numbers of clients of the closed loops. */
+  readonly clients: readonly number[];
+  /** Writes per second of the open loop. */
+  readonly rates: readonly number[];
+  /** Duration of the first load on a cluster that has just started, in which V8 optimizes the code. */
+  readonly firstWarmUpMs: number;
+  /** Duration of the load before each measurement. */
+  readonly warmUpMs: number;
+  /** Duration of one measurement. */
+  readonly measureMs: number;
+  readonly rounds: number;
+  readonly kills: number;
+  /** Numbers of entries in the log, of keys in the store, and of finished jobs, in ascending order. */
+  readonly entries: readonly number[];
+  /** Number of clients that watch the same key. */
+  readonly watchers: number;
+}
 
 export interface Options {
   readonly plan: Plan;
-  readonly output: "text" | "json" | "markdown";
+  /** Whether the run is the short one for a first look, which prints only the main figures, in one table. */
+  readonly isSummary: boolean;
+  readonly json: boolean;
   /** Folder of another build to compare with. */
   readonly against: string | undefined;
-  /** Path of the HTML page to write. */
-  readonly report: string | undefined;
+  /** Path of the HTML page. */
+  readonly report: string;
 }
+
+export const DEFAULT: Plan = {
+  sections: ["writes", "reads", "latency", "failover"],
+  clients: [1, 64, 1000],
+  rates: [2000],
+  firstWarmUpMs: 12_000,
+  warmUpMs: 200,
+  measureMs: 600,
+  rounds: 5,
+  kills: 7,
+  entries: [10_000, 100_000],
+  watchers: 1000,
+};
+
+const ALL: Plan = {
+  ...DEFAULT,
+  sections: SECTIONS,
+  clients: [1, 64, 256, 1000],
+  rates: [500, 2000, 5000, 20_000],
+  warmUpMs: 500,
+  measureMs: 1000,
+  rounds: 7,
+  kills: 20,
+  entries: [10_000, 100_000, 1_000_000],
+};
+
+const QUICK: Omit<Plan, "sections"> = {
+  clients: [1, 64],
+  rates: [500],
+  firstWarmUpMs: 100,
+  warmUpMs: 50,
+  measureMs: 200,
+  rounds: 1,
+  kills: 1,
+  entries: [1000],
+  watchers: 20,
+};
 
 export const USAGE: string = `npm run bench -- [options]
 
-  --only SECTION[,..]     of ${SECTIONS.join(", ")}
-  --quick                 all of them in about a minute: to see that it works, not to believe it
-  --seconds N             how long each load is measured (1)
-  --rounds N              how often; the median counts (7; of few multiplexed clients three times)
-  --concurrency N[,..]    of the closed loops (1,64,256,1000)
-  --entries N[,..]        lengths of the log, and numbers of keys in the store (10000,100000,1000000)
-  --kills N               of the leader (20)
-  --against FOLDER        also measure the build in another checkout, in turns with this one
-  --report FILE.html      one page with the plots
-  --markdown, --json      instead of text; "npm run --silent bench" prints nothing else
+Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/benchmark.md.
+
+  --all                   all sections, with more loads and longer measurements; takes about half an hour
+  --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
+                          ${SECTIONS.slice(8).join(", ")}
+  --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
+  --clients N[,..]        numbers of clients that write and read (default ${DEFAULT.clients.join()})
+  --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})
+  --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
+  --kills N               number of times that the leader is killed (default ${DEFAULT.kills})
+  --entries N[,..]        numbers of log entries, of keys and of finished jobs (default ${DEFAULT.entries.join()})
+  --quick                 only check that it works; the figures are not reliable
+  --report FILE           path of the page with plots (default bench.html)
+  --json                  print all measured values as JSON; use it with "npm run --silent"
 `;
 
 /** One hour. */
@@ -32,68 +115,70 @@ const MAX_SECONDS = 3600;
 
 /** Returns the options, or a sentence about the first mistake. */
 export function optionsFrom(args: readonly string[]): Options | string {
-  let values;
   try {
-    ({ values } = parseArgs({
-      args: [...args],
-      options: {
-        only: { type: "string" },
-        quick: { type: "boolean", default: false },
-        seconds: { type: "string" },
-        rounds: { type: "string" },
-        concurrency: { type: "string" },
-        entries: { type: "string" },
-        kills: { type: "string" },
-        against: { type: "string" },
-        report: { type: "string" },
-        markdown: { type: "boolean", default: false },
-        json: { type: "boolean", default: false },
-      },
-    }));
+    return parse(args);
   } catch (error) {
-    return error instanceof Error ? error.message : String(error);
+    return messageOf(error);
   }
-  const base = values.quick ? QUICK : FULL;
-  const sections = values.only?.split(",") ?? SECTIONS;
-  const strange = sections.filter((name) => !(SECTIONS as readonly string[]).includes(name));
-  if (strange.length > 0)
-    return `--only takes ${SECTIONS.join(", ")}, not ${JSON.stringify(strange.join(","))}`;
-  const seconds = Number(values.seconds ?? base.measureMs / 1000);
-  if (!(seconds > 0 && seconds <= MAX_SECONDS))
-    return `--seconds takes a positive number up to ${MAX_SECONDS}, not ${values.seconds}`;
-  const lists = {
-    rounds: wholes(values.rounds, [base.rounds]),
-    kills: wholes(values.kills, [base.kills]),
-    concurrency: wholes(values.concurrency, base.levels),
-    entries: wholes(values.entries, base.entries),
-  };
-  for (const [name, list] of Object.entries(lists))
-    if (list === undefined) return `--${name} takes whole numbers of at least 1`;
-  for (const name of ["rounds", "kills"] as const)
-    if (lists[name]?.length !== 1) return `--${name} takes one number, not ${values[name]}`;
-  const { rounds = [], kills = [], concurrency = [], entries = [] } = lists;
-  const plan: Plan = {
-    ...base,
-    // In a fixed order, whatever the order on the command line.
-    sections: SECTIONS.filter((name) => (sections as readonly Section[]).includes(name)),
-    measureMs: seconds * 1000,
-    warmUpMs: Math.min(base.warmUpMs, seconds * 1000),
-    rounds: rounds[0] ?? base.rounds,
-    kills: kills[0] ?? base.kills,
-    levels: concurrency,
-    entries: entries.toSorted((a, b) => a - b),
-  };
-  const output = values.json ? "json" : values.markdown ? "markdown" : "text";
-  return { plan, output, against: values.against, report: values.report };
 }
 
-function wholes(
-  text: string | undefined,
-  otherwise: readonly number[],
-): readonly number[] | undefined {
-  if (text === undefined) return otherwise;
+function parse(args: readonly string[]): Options {
+  const text = { type: "string" } as const;
+  const flag = { type: "boolean", default: false } as const;
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      all: flag,
+      only: text,
+      against: text,
+      clients: text,
+      seconds: text,
+      rounds: text,
+      kills: text,
+      entries: text,
+      quick: flag,
+      report: { type: "string", default: "bench.html" },
+      json: flag,
+    },
+  });
+  const { all, only, against, report, json } = values;
+  const base = { ...(all ? ALL : DEFAULT), ...(values.quick ? QUICK : {}) };
+  const seconds = Number(values.seconds ?? base.measureMs / 1000);
+  if (!(seconds > 0 && seconds <= MAX_SECONDS))
+    throw new Error(
+      `--seconds takes a positive number up to ${MAX_SECONDS}, not ${values.seconds}`,
+    );
+  const plan: Plan = {
+    ...base,
+    sections: only === undefined ? base.sections : sectionsFrom(only),
+    clients: numbersFrom("clients", values.clients) ?? base.clients,
+    measureMs: seconds * 1000,
+    rounds: numberFrom("rounds", values.rounds) ?? base.rounds,
+    kills: numberFrom("kills", values.kills) ?? base.kills,
+    entries: numbersFrom("entries", values.entries) ?? base.entries,
+  };
+  const isSummary = !all && only === undefined && against === undefined;
+  return { plan, isSummary, json, against, report };
+}
+
+function sectionsFrom(text: string): Section[] {
+  const names = text.split(",");
+  const unknown = names.find((name) => !SECTIONS.some((section) => section === name));
+  if (unknown !== undefined)
+    throw new Error(`--only takes ${SECTIONS.join(", ")}, not ${JSON.stringify(unknown)}`);
+  return SECTIONS.filter((section) => names.includes(section));
+}
+
+/** Returns the different numbers of a list, in ascending order. */
+function numbersFrom(option: string, text: string | undefined): number[] | undefined {
+  if (text === undefined) return undefined;
   const numbers = text.split(",").map(Number);
-  return numbers.every((number) => Number.isSafeInteger(number) && number >= 1)
-    ? numbers
-    : undefined;
+  if (!numbers.every((number) => Number.isSafeInteger(number) && number >= 1))
+    throw new Error(`--${option} takes whole numbers of at least 1, not ${text}`);
+  return [...new Set(numbers)].toSorted((a, b) => a - b);
+}
+
+function numberFrom(option: string, text: string | undefined): number | undefined {
+  if (text?.includes(",") === true) throw new Error(`--${option} takes one number, not ${text}`);
+  return numbersFrom(option, text)?.[0];
 }

@@ -4,8 +4,6 @@ import { readFileSync } from "node:fs";
 
 export interface ProcessUsage {
   readonly cpuMicros: number;
-  /** Bytes passed to `write`, for files and sockets. */
-  readonly wroteBytes: number;
   readonly residentBytes: number;
   /** Memory without the pages of mapped files. */
   readonly anonymousBytes: number;
@@ -16,11 +14,9 @@ const MICROS_PER_TICK = 10_000;
 
 export function usageOf(pid: number): ProcessUsage | undefined {
   try {
-    const io = readFileSync(`/proc/${pid}/io`, "utf8");
     const status = readFileSync(`/proc/${pid}/status`, "utf8");
     return {
       cpuMicros: cpuMicrosOf(pid),
-      wroteBytes: numberIn(io, /^wchar: (\d+)/m),
       residentBytes: numberIn(status, /^VmRSS:\s+(\d+) kB/m) * 1024,
       anonymousBytes: numberIn(status, /^RssAnon:\s+(\d+) kB/m) * 1024,
     };
@@ -48,6 +44,21 @@ export function busyness(ownPids: readonly number[]): Busyness | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Returns the number of cores that other programs used between two moments. */
+export function othersCores(
+  begin: Busyness | undefined,
+  end: Busyness | undefined,
+  elapsedMs: number,
+): number | undefined {
+  if (begin === undefined || end === undefined) return undefined;
+  const micros = end.allMicros - begin.allMicros - (end.ownMicros - begin.ownMicros);
+  return Math.max(0, micros / 1000 / elapsedMs);
+}
+
+export function mebibytes(bytes: number | undefined): number | undefined {
+  return bytes === undefined ? undefined : bytes / 2 ** 20;
 }
 
 function cpuMicrosOf(pid: number): number {

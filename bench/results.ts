@@ -1,39 +1,66 @@
-/** Results of a run, for the terminal, the targets and the HTML page. */
+/** Results of a run. All sections record their figures in the same form, so tables, plots and ratios are made in one way. */
 
+import type { Counts } from "./load/histogram.ts";
+import type { Section } from "./options.ts";
 import type { Quietness } from "./quiet-watch.ts";
-import type { LoadRow } from "./sections/turns.ts";
-import type { Opponents } from "./opponents.ts";
-import type { FirstWarmUpMs } from "./plan.ts";
-import type { CoreRow } from "./sections/core.ts";
-import type { FailoverRow } from "./sections/failover.ts";
-import type { JobsMemory } from "./sections/jobs.ts";
-import type { LogRow } from "./sections/log.ts";
-import type { StoreRow } from "./sections/store.ts";
-import type { WatchRow } from "./sections/watchers.ts";
+import type { SystemName } from "./system.ts";
 
-export interface Machine {
-  readonly cpu: string;
-  readonly cores: number;
-  readonly memoryBytes: number;
-  readonly system: string;
+/** The size of a load, such as 64 clients. */
+export interface Load {
+  readonly count: number;
+  /** In the plural. */
+  readonly unit: string;
 }
 
-export interface Results {
-  readonly machine: Machine;
+/** Names a row of a table. */
+export interface Label {
+  /** The quantity with its unit, such as `writes/s`. */
+  readonly what: string;
+  readonly load?: Load | undefined;
+  /** Whether the summary leaves this row out. */
+  readonly isDetail?: boolean;
+}
+
+/** All measurements of one quantity, for one system under one load. */
+export interface Figure extends Label {
+  readonly section: Section;
+  readonly system: SystemName;
+  /** For each cluster, the value of each round. Each build has two clusters if builds are compared. */
+  readonly clusters: readonly (readonly number[])[];
+}
+
+/** The latencies of one measurement of an open loop. */
+export interface Distribution {
+  readonly system: SystemName;
+  readonly load: Load;
+  readonly latency: Counts;
+}
+
+/** The failed operations of a system in a section. */
+export interface Failure {
+  readonly section: Section;
+  readonly system: SystemName;
+  readonly count: number;
+  /** Message of the first error. */
+  readonly message: string;
+}
+
+export interface Measurements {
+  readonly figures: readonly Figure[];
+  readonly distributions: readonly Distribution[];
+  readonly failures: readonly Failure[];
+}
+
+export interface Results extends Measurements {
+  readonly machine: string;
   readonly versions: Readonly<Record<string, string>>;
   readonly command: string;
   readonly tookMs: number;
-  /** Duration of the load on each system before its first measurement. */
-  readonly firstWarmUpMs: FirstWarmUpMs;
+  /** Whether the clusters were warmed up before they were measured. */
+  readonly wasWarm: boolean;
   readonly quietness: Quietness;
-  /** Reasons why some systems are missing. */
-  readonly absent: Opponents["absent"];
-  readonly core: readonly CoreRow[];
-  readonly rows: readonly LoadRow[];
-  readonly failover: FailoverRow | undefined;
-  readonly log: readonly LogRow[];
-  readonly store: readonly StoreRow[];
-  /** Changes of a key that many clients watch. */
-  readonly watch: readonly WatchRow[];
-  readonly jobsMemory: JobsMemory | undefined;
+  /** For each system that could not be compared, a text that says how to get it. */
+  readonly absent: readonly string[];
+  /** For each section that could not be finished, a text with the reason. */
+  readonly errors: readonly string[];
 }

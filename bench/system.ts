@@ -8,28 +8,40 @@ import { measuredOf } from "./measured.ts";
 import type { Measured, Sample } from "./measured.ts";
 import { busyness, usageOf } from "./process-usage.ts";
 
+/** `other build` is the one that `--against` names. etcd has two interfaces for locks, and BullMQ runs on Redis. */
+export type SystemName =
+  | "quorate"
+  | "other build"
+  | "bare line"
+  | "etcd"
+  | "etcd Mutex"
+  | "etcd v3lock"
+  | "Redis"
+  | "BullMQ";
+
 export interface System {
-  readonly name: LaneName;
+  readonly name: SystemName;
+  /** Whether its code is compiled in advance, so that a short warm-up is enough. */
+  readonly isNative?: boolean;
   measure(job: Job): Promise<Measured>;
   stop(): Promise<void>;
 }
 
 /** A system that can run with a single server. */
 export interface SingleServer extends System {
-  readonly name: SystemName;
   /** Kills its only server and starts it again. Resolves with the milliseconds until it has answered a linearizable read. */
   restart(): Promise<number>;
 }
 
-/** `other build` is the one that `--against` names. */
-export type SystemName = "quorate" | "other build" | "bare" | "etcd" | "redis";
-
-/**
- * `follower` and `lease` are the cluster of `quorate` with other reads, in the section `members`. In `coordination`, `with leases` is
- * that cluster while leases are renewed, and etcd has two interfaces for locks. In `jobs`, `bullmq` is BullMQ on one Redis.
- */
-export type LaneName =
-  SystemName | "follower" | "lease" | "with leases" | "etcd Mutex" | "etcd v3lock" | "bullmq";
+/** Returns the same servers under another name, with other settings for their load. */
+export function variantOf(system: System, name: SystemName, settings: Partial<Job>): System {
+  return {
+    name,
+    isNative: system.isNative ?? false,
+    measure: (job) => system.measure({ ...job, ...settings }),
+    stop: () => system.stop(),
+  };
+}
 
 /** Runs a job on `load` and measures the resources that it takes. */
 export async function measureWith(

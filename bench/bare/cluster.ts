@@ -10,7 +10,7 @@ import { measureWith } from "../system.ts";
 import type { System } from "../system.ts";
 
 export class BareSystem implements System {
-  readonly name = "bare";
+  readonly name = "bare line";
   readonly #folder: string;
   readonly #members: readonly Child[];
   readonly #load: Child;

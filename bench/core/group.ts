@@ -1,6 +1,6 @@
 /** Three cores in memory. Writes are durable at once and messages arrive at once. */
 
-import { defaultRaftOptions, Raft } from "../../src/core/index.ts";
+import type * as Core from "../../src/core/index.ts";
 import type { Configuration, Input, Ready, StoredState } from "../../src/core/index.ts";
 
 const IDS = ["n1", "n2", "n3"];
@@ -28,7 +28,7 @@ const EMPTY: StoredState = {
 };
 
 interface Server {
-  readonly raft: Raft;
+  readonly raft: Core.Raft;
   hasInput: boolean;
 }
 
@@ -38,7 +38,7 @@ export class CoreGroup {
   #now = 0;
 
   /** Makes the first core the leader. */
-  constructor() {
+  constructor({ defaultRaftOptions, Raft }: typeof Core) {
     this.#servers = new Map(
       IDS.map((id, n) => {
         const options = { ...defaultRaftOptions, id, seed: n + 1 };

@@ -1,14 +1,15 @@
 /**
- * Measures the core alone: `main.js speed|allocation BATCH MILLISECONDS`. Prints proposals per second, or the bytes that one
+ * Measures the core alone: `main.js FOLDER speed|allocation BATCH MILLISECONDS`. Prints proposals per second, or the bytes that one
  * proposal allocates in all three cores. The latter needs a young generation that is large enough to avoid garbage collection.
  */
 
 import { PerformanceObserver } from "node:perf_hooks";
+import { importFrom } from "../quorate/build.ts";
 import { CoreGroup } from "./group.ts";
 
-const [what, batch = "1", milliseconds = "1000"] = process.argv.slice(2);
+const [folder = "", what, batch = "1", milliseconds = "1000"] = process.argv.slice(2);
 const commands = Array.from({ length: Number(batch) }, () => new Uint8Array(128).fill(118));
-const group = new CoreGroup();
+const group = new CoreGroup(await importFrom(folder, "quorate/core"));
 if (what === "allocation") {
   process.stdout.write(JSON.stringify(await allocation()));
 } else {

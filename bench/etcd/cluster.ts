@@ -1,4 +1,4 @@
-/** Members of etcd on this machine with default settings, from Debian's package `etcd-server`. */
+/** Members of etcd on this machine with default settings. */
 
 import { execFile } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -12,9 +12,12 @@ import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { SingleServer, System } from "../system.ts";
+import type { SingleServer } from "../system.ts";
 
 const SOURCES = fileURLToPath(new URL("../../../bench/etcd/load", import.meta.url));
+
+/** Debian's packages that the load program needs. */
+const GO_PACKAGES = "golang-go golang-etcd-server-dev";
 
 /** Programs that all clusters share. */
 export interface EtcdTools {
@@ -30,21 +33,21 @@ export async function prepareEtcd(): Promise<EtcdTools | string> {
     const { stdout } = await run("etcd", ["--version"]);
     version = stdout.split("\n", 1)[0]?.replace("etcd Version: ", "") ?? "";
   } catch {
-    return "etcd is not installed (Debian: etcd-server)";
+    return `To compare with etcd, install it and Go for its load: \`apt install etcd-server ${GO_PACKAGES}\`.`;
   }
   const loadProgram = join(scratchFolder("bench-etcd-load"), "etcd-load");
   try {
     const env = { ...process.env, GO111MODULE: "off", GOPATH: "/usr/share/gocode" };
     await run("go", ["build", "-o", loadProgram, "."], { env, cwd: SOURCES });
-  } catch (error) {
-    const text = error instanceof Error ? error.message.split("\n").slice(0, 3).join(" ") : "";
-    return `its load program cannot be built (Debian: golang-go golang-etcd-server-dev): ${text}`;
+  } catch {
+    return `To compare with etcd, its load must be built with Go: \`apt install ${GO_PACKAGES}\`.`;
   }
   return { version, loadProgram };
 }
 
 export class EtcdSystem implements SingleServer {
-  readonly name = "etcd";
+  readonly name = "etcd" as const;
+  readonly isNative = true;
   readonly #tools: EtcdTools;
   readonly #folder: string;
   readonly #basePort: number;
@@ -59,7 +62,7 @@ export class EtcdSystem implements SingleServer {
     this.#size = size;
   }
 
-  static async start(tools: EtcdTools, size = 3): Promise<EtcdSystem> {
+  static async start(tools: EtcdTools, size: number): Promise<EtcdSystem> {
     const folder = scratchFolder("bench-etcd");
     const system = new EtcdSystem(tools, folder, await freeBasePort(2 * size), size);
     system.#spawn();
@@ -74,16 +77,6 @@ export class EtcdSystem implements SingleServer {
   async measure(job: Job): Promise<Measured> {
     if (this.#load === undefined) throw new Error("the load process is not running");
     return measureWith(this.#load, this.pids, job);
-  }
-
-  /** Returns this cluster with one of its interfaces for locks: the client library, or the lock service of the members. */
-  lockingBy(name: "etcd Mutex" | "etcd v3lock"): System {
-    const byLockService = name === "etcd v3lock";
-    return {
-      name,
-      measure: (job) => this.measure({ ...job, byLockService }),
-      stop: () => this.stop(),
-    };
   }
 
   /** Starts a process with clients that watch a key; see `WatchJob`. */

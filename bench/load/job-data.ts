@@ -5,6 +5,9 @@ export interface JobData {
   readonly text: string;
 }
 
+/** Size of the data of a job in bytes. */
+export const JOB_BYTES = 100;
+
 /** Number of jobs that the workers of a system run at a time. */
 export const MAX_RUNNING = 256;
 

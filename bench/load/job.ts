@@ -1,6 +1,5 @@
 /** Messages between the benchmark and its load processes. Each is a line of JSON, so that other languages can take part. */
 
-import type { Consistency } from "../../src/node/reads.ts";
 import type { Counts } from "./histogram.ts";
 
 export interface Job {
@@ -13,7 +12,9 @@ export interface Job {
   /** Whether etcd's lock service takes the locks. By default, etcd's client library does. */
   readonly byLockService?: boolean;
   /** Kind of the reads of an embedded load. Default: linearizable. */
-  readonly consistency?: Consistency;
+  readonly consistency?: "lease";
+  /** Whether an embedded load runs in a follower. Default: in the leader. */
+  readonly atFollower?: boolean;
   /** Number of writers of a closed loop. */
   readonly concurrency: number;
   /** Operations per second of an open loop, which replaces the closed one. */
@@ -39,9 +40,12 @@ export interface WatchJob {
   readonly writes: boolean;
 }
 
-/** Asks a process to create leases and to renew them, or to end them. */
-export interface LeaseJob {
-  readonly renews: boolean;
+/**
+ * Asks a member to collect its garbage, to watch its event loop, or to report in `elapsedMs` the longest time that the loop was blocked
+ * since then.
+ */
+export interface ProbeJob {
+  readonly probe: "collect" | "watch" | "report";
 }
 
 /** Maximum value of `measureMs`, for jobs that end after a number of operations. */
@@ -65,15 +69,11 @@ export interface LoadResult {
 export type FromChild =
   | {
       readonly type: "ready";
-      /** Time that a member took to open its log, and to apply it. */
+      /** Time that a member took to open its log. */
       readonly openMs?: number;
     }
   | { readonly type: "role"; readonly role: string }
-  | { readonly type: "applied"; readonly index: number; readonly afterMs: number }
-  /** Longest time that the event loop of a member was blocked since the last such message. */
-  | { readonly type: "blocked"; readonly longestMs: number }
-  /** A member has collected its garbage. */
-  | { readonly type: "collected" }
+  | { readonly type: "applied"; readonly afterMs: number }
   /** The warm-up has ended and the measurement begins. */
   | { readonly type: "begin" }
   /** The measurement has ended. */

@@ -1,54 +1,89 @@
-/** A built checkout of quorate: this one, or another one to compare with. */
+/**
+ * A built copy of quorate: this one, or another one to compare with. The benchmark reaches both only through the exports and the
+ * command in their package.json, so they can differ in their files and in their protocols.
+ */
 
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
-import { resolve } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
+import type * as Core from "../../src/core/index.ts";
+import type * as Main from "../../src/index.ts";
 import type * as Kv from "../../src/kv/index.ts";
+import type * as Storage from "../../src/storage/index.ts";
 import type * as Tcp from "../../src/transport/tcp.ts";
 
 export interface Build {
   readonly name: "quorate" | "other build";
-  /** URL of the folder `dist`, with a slash at its end. */
-  readonly dist: string;
+  /** Path of the folder with the package.json. */
+  readonly folder: string;
+}
+
+export type Connect = (options: Kv.ClientOptions) => Kv.KvClient;
+
+interface Exports {
+  readonly quorate: typeof Main;
+  readonly "quorate/core": typeof Core;
+  readonly "quorate/kv": typeof Kv;
+  readonly "quorate/storage": typeof Storage;
+  readonly "quorate/tcp": typeof Tcp;
+}
+
+interface Manifest {
+  readonly version: string;
+  readonly bin: { readonly quorate: string };
 }
 
 export const THIS_BUILD: Build = {
   name: "quorate",
-  dist: new URL("../../", import.meta.url).href,
+  folder: fileURLToPath(new URL("../../..", import.meta.url)),
 };
 
 /** Returns the build in a folder, or a message that says why it cannot be used. */
 export function otherBuild(folder: string): Build | string {
-  const dist = `${pathToFileURL(resolve(folder, "dist")).href}/`;
-  if (existsSync(memberProgram({ dist }))) return { name: "other build", dist };
-  return `--against takes a folder with a built checkout of quorate, not ${folder}`;
-}
-
-/** Path of the program that runs a member. */
-export function memberProgram({ dist }: Pick<Build, "dist">): string {
-  return fileURLToPath(new URL("bench/quorate/member.js", dist));
-}
-
-/** Returns the folder of a build and, if Git knows it, the checked out commit. */
-export async function describeBuild({ dist }: Build): Promise<string> {
-  const folder = fileURLToPath(new URL("..", dist));
+  const build = { name: "other build", folder: resolve(folder) } as const;
   try {
-    const git = ["-C", folder, "describe", "--always", "--dirty", "--exclude=*"];
-    const { stdout } = await promisify(execFile)("git", git);
-    return `${stdout.trim()} in ${folder}`;
+    if (existsSync(commandOf(build))) return build;
+    return `--against needs a build: run "npm ci" and "npm run build" in ${folder}`;
   } catch {
-    return `in ${folder}`;
+    return `--against takes a folder with the package.json of quorate, not ${folder}`;
   }
 }
 
-/** Returns a function that creates clients of a build. Builds can differ in their protocol. */
-export async function clientsOf({
-  dist,
-}: Pick<Build, "dist">): Promise<(options: Kv.ClientOptions) => Kv.KvClient> {
-  const load = (path: string): Promise<unknown> => import(new URL(path, dist).href);
-  const kv = (await load("src/kv/index.js")) as typeof Kv;
-  const tcp = (await load("src/transport/tcp.js")) as typeof Tcp;
-  return (options) => kv.KvClient.connect({ link: new tcp.TcpClientLink(), ...options });
+/** Returns the path of the program `quorate`. */
+export function commandOf({ folder }: Build): string {
+  return join(folder, manifestOf(folder).bin.quorate);
+}
+
+/** Imports an entry point of the build in a folder. */
+export async function importFrom<Name extends keyof Exports>(
+  folder: string,
+  name: Name,
+): Promise<Exports[Name]> {
+  const path = createRequire(join(folder, "package.json")).resolve(name);
+  return (await import(pathToFileURL(path).href)) as Exports[Name];
+}
+
+/** Returns a function that creates clients of the build in a folder. */
+export async function clientsOf(folder: string): Promise<Connect> {
+  const { KvClient } = await importFrom(folder, "quorate/kv");
+  const { TcpClientLink } = await importFrom(folder, "quorate/tcp");
+  return (options) => KvClient.connect({ link: new TcpClientLink(), ...options });
+}
+
+/** Returns the commit of a build, or its version if it is not a checkout. */
+export async function describeBuild({ folder }: Build): Promise<string> {
+  try {
+    const git = ["--git-dir=.git", "describe", "--always", "--dirty", "--exclude=*"];
+    const { stdout } = await promisify(execFile)("git", git, { cwd: folder });
+    return stdout.trim();
+  } catch {
+    return manifestOf(folder).version;
+  }
+}
+
+function manifestOf(folder: string): Manifest {
+  return JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest;
 }

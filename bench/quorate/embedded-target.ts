@@ -1,9 +1,6 @@
 /** Sends load to a node in the same process, through `submit` and `submitRead`. */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { RaftNode } from "../../src/node/node.ts";
-import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler, LogIndex, RaftError, RaftNode } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import { encodePut } from "./map-machine.ts";

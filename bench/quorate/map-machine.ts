@@ -1,10 +1,10 @@
 /** A minimal state machine: a `Map` whose commands set a key to a value. */
 
-import { decode, encode } from "../../src/codec/msgpack.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../src/index.ts";
+import { pack, unpack } from "../bare/frames.ts";
 
 export function encodePut(key: string, value: string): Uint8Array {
-  return encode([key, value]);
+  return pack([key, value]);
 }
 
 export class MapMachine implements StateMachine<undefined, string, string | undefined> {
@@ -12,7 +12,7 @@ export class MapMachine implements StateMachine<undefined, string, string | unde
 
   apply(commands: readonly AppliedCommand[]): readonly undefined[] {
     return commands.map(({ payload }) => {
-      const [key, value] = decode(payload) as [string, string];
+      const [key, value] = unpack(payload) as [string, string];
       this.#map.set(key, value);
       return undefined;
     });
@@ -23,12 +23,12 @@ export class MapMachine implements StateMachine<undefined, string, string | unde
   }
 
   async *snapshot(): AsyncGenerator<Uint8Array> {
-    yield encode([...this.#map]);
+    yield pack([...this.#map]);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const parts: Uint8Array[] = [];
     for await (const chunk of chunks) parts.push(chunk);
-    this.#map = new Map(decode(Buffer.concat(parts)) as [string, string][]);
+    this.#map = new Map(unpack(Buffer.concat(parts)) as [string, string][]);
   }
 }

@@ -1,30 +1,24 @@
 /** Sends load to a key-value store over TCP, with one `KvClient` per connection. */
 
-import type { KvClient, ClientOptions } from "../../src/kv/index.ts";
+import type { KvClient } from "../../src/kv/index.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome, Target } from "../load/target.ts";
+import type { Connect } from "./build.ts";
 import { JobClients } from "./job-clients.ts";
-import { LockClient } from "./lock-client.ts";
 
 export class QuorateTarget implements Target {
-  readonly #connect: (options: ClientOptions) => KvClient;
-  readonly #endpoints: readonly string[];
-  #clients: KvClient[] = [];
-  #lockClients: LockClient[] = [];
+  readonly #connect: () => KvClient;
+  readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
 
-  constructor(connect: (options: ClientOptions) => KvClient, endpoints: readonly string[]) {
-    this.#connect = connect;
-    this.#endpoints = endpoints;
+  constructor(connect: Connect, endpoints: readonly string[]) {
+    this.#connect = () => connect({ endpoints });
   }
 
   async prepare(job: Job): Promise<void> {
     const { operation, connections } = job;
-    if (operation === "lock") return this.#prepareLocks(connections);
     const gone = this.#clients.splice(connections);
-    while (this.#clients.length < connections) {
-      this.#clients.push(this.#connect({ endpoints: this.#endpoints }));
-    }
+    while (this.#clients.length < connections) this.#clients.push(this.#connect());
     await Promise.all(gone.map((client) => client.close()));
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
     if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients, job);
@@ -39,20 +33,16 @@ export class QuorateTarget implements Target {
   }
 
   lock(token: number, outcome: Outcome): void {
-    const client = this.#lockClients[token % this.#lockClients.length];
-    if (client === undefined) throw new Error("there is no connection");
-    settle(client.takeAndRelease(`lock-${token}`), token, outcome);
+    const held = this.#client(token).lock(`lock-${token}`).acquire();
+    settle(
+      held.then((lock) => lock.release()),
+      token,
+      outcome,
+    );
   }
 
   enqueue(token: number, outcome: Outcome): void {
     this.#jobClients?.add(token, outcome);
-  }
-
-  async #prepareLocks(connections: number): Promise<void> {
-    if (this.#lockClients.length === connections) return;
-    await Promise.all(this.#lockClients.map((client) => client.close()));
-    const ready = Array.from({ length: connections }, () => LockClient.connect(this.#endpoints));
-    this.#lockClients = await Promise.all(ready);
   }
 
   #client(token: number): KvClient {

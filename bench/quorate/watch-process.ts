@@ -1,14 +1,14 @@
 /**
- * A process with clients that watch one key, each with its own connection: `watch-process.js CLIENTS ENDPOINT...`. It is ready when
+ * A process with clients that watch one key, each with its own connection: `watch-process.js FOLDER CLIENTS ENDPOINT...`. It is ready when
  * all of them have received the state. See `WatchJob`.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { KvClient } from "../../src/kv/client/client.ts";
 import type { KvEvent } from "../../src/kv/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { LoadResult, WatchJob } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";
+import { clientsOf } from "./build.ts";
 
 const KEY = "watched";
 
@@ -21,9 +21,10 @@ const HANDLING_MS = 100;
 /** Maximum time until all clients have received a change. */
 const PATIENCE_MS = 20_000;
 
-const [text = "", ...endpoints] = process.argv.slice(2);
+const [folder = "", text = "", ...endpoints] = process.argv.slice(2);
+const connect = await clientsOf(folder);
 const clients = Number(text);
-const writer = KvClient.connect(endpoints);
+const writer = connect({ endpoints });
 /** Latencies of the current change. */
 let latency = new Histogram();
 let onArrival = (): void => undefined;
@@ -34,7 +35,7 @@ tellParent({ type: "ready" });
 
 /** Resolves when a new client has received the state. */
 async function open(): Promise<void> {
-  const events = KvClient.connect(endpoints).watch({ key: KEY });
+  const events = connect({ endpoints }).watch({ key: KEY });
   await events.next();
   void follow(events);
 }

@@ -1,4 +1,4 @@
-/** One Redis on this machine that syncs each write, without replicas. From Debian's package `redis-server`. */
+/** One Redis on this machine that syncs each write, without replicas. */
 
 import { execFile } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -12,10 +12,10 @@ import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { SingleServer, System } from "../system.ts";
+import type { SingleServer } from "../system.ts";
 import { Replies, requestOf } from "./replies.ts";
 
-export interface RedisTools {
+interface RedisTools {
   readonly version: string;
 }
 
@@ -25,12 +25,13 @@ export async function prepareRedis(): Promise<RedisTools | string> {
     const { stdout } = await promisify(execFile)("redis-server", ["--version"]);
     return { version: /v=(\S+)/.exec(stdout)?.[1] ?? "" };
   } catch {
-    return "redis-server is not installed (Debian: redis-server)";
+    return "To compare with Redis, install it: `apt install redis-server` or `brew install redis`.";
   }
 }
 
 export class RedisSystem implements SingleServer {
-  readonly name = "redis";
+  readonly name = "Redis";
+  readonly isNative = true;
   readonly #folder: string;
   readonly #port: number;
   #server: ChildProcess;
@@ -53,11 +54,6 @@ export class RedisSystem implements SingleServer {
 
   async measure(job: Job): Promise<Measured> {
     return measureWith(this.#load, [this.#server.pid ?? 0], job);
-  }
-
-  /** Returns this server with clients of BullMQ, which can only measure jobs. */
-  withBullmq(): System {
-    return { name: "bullmq", measure: (job) => this.measure(job), stop: () => this.stop() };
   }
 
   async restart(): Promise<number> {

@@ -1,29 +1,27 @@
-/** Formats the tables of a run for a terminal. */
+/** The results of a run as text, which is aligned for a terminal and is also Markdown. */
 
 import type { Results } from "../results.ts";
-import { headOf, notesOf } from "./notes.ts";
-import { isText, tablesOf, verdictTable } from "./tables.ts";
+import { notesOf } from "./notes.ts";
+import { groupedBy, summaryOf, tableOf, TITLES } from "./tables.ts";
 import type { Table } from "./tables.ts";
 
-export function asText(results: Results): string {
-  const tables = [...tablesOf(results), verdictTable(results)].filter(
-    ({ rows }) => rows.length > 0,
-  );
-  return [headOf(results).join("\n"), ...tables.map(textTable), notesOf(results).join("\n")].join(
-    "\n\n",
-  );
+/** A summary has one table. Otherwise, each section has its own. */
+export function asText(results: Results, isSummary: boolean): string {
+  const tables = isSummary
+    ? [tableText(summaryOf(results.figures))]
+    : groupedBy(results.figures, ({ section }) => section).map(
+        (figures) => `${TITLES[figures[0].section]}\n\n${tableText(tableOf(figures))}`,
+      );
+  const notes = notesOf(results).map(({ text }) => `- ${text}`);
+  return [...tables, notes.join("\n")].join("\n\n");
 }
 
-function textTable({ title, columns, rows }: Table): string {
+function tableText({ columns, rows }: Table): string {
   const widths = columns.map((name, at) =>
     Math.max(name.length, ...rows.map((row) => row[at]?.length ?? 0)),
   );
-  const line = (cells: readonly string[]): string =>
-    cells
-      .map((cell, at) =>
-        isText(rows, at) ? cell.padEnd(widths[at] ?? 0) : cell.padStart(widths[at] ?? 0),
-      )
-      .join("  ")
-      .trimEnd();
-  return [title, line(columns), ...rows.map(line)].join("\n");
+  const rule = widths.map((width, at) => (at === 0 ? "-" : ":").padStart(width, "-"));
+  const aligned = (cell: string, at: number): string =>
+    at === 0 ? cell.padEnd(widths[at] ?? 0) : cell.padStart(widths[at] ?? 0);
+  return [columns, rule, ...rows].map((row) => `| ${row.map(aligned).join(" | ")} |`).join("\n");
 }

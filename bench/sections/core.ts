@@ -3,39 +3,31 @@
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-
-export interface CoreRow {
-  readonly batch: number;
-  readonly proposalsPerSecond: number;
-  /** Sum of all three cores. */
-  readonly bytesPerProposal: number;
-}
+import type { Clusters } from "../clusters.ts";
+import type { Run } from "../run.ts";
 
 const SCRIPT = fileURLToPath(new URL("../core/main.js", import.meta.url));
 const BATCHES = [1, 64];
 
-export async function measureCore(
-  measureMs: number,
-  progress: (what: string) => void,
-): Promise<CoreRow[]> {
-  const rows: CoreRow[] = [];
-  for (const batch of BATCHES) {
-    progress(`core: batches of ${batch}`);
-    rows.push({
-      batch,
-      proposalsPerSecond: await run("speed", batch, measureMs),
-      bytesPerProposal: await run("allocation", batch, 200, [
-        "--expose-gc",
-        "--max-semi-space-size=256",
-        "--min-semi-space-size=256",
-      ]),
+/** A young generation that is large enough to avoid garbage collection. */
+const NO_COLLECTION = ["--expose-gc", "--max-semi-space-size=256", "--min-semi-space-size=256"];
+
+export async function measureCore(run: Run, { builds }: Clusters): Promise<void> {
+  const { rounds, measureMs } = run.plan;
+  for (const count of BATCHES) {
+    const load = { count, unit: "at a time" };
+    run.progress.step(`batches of ${count}`);
+    await run.inTurns([...new Set(builds)], rounds, async (build) => {
+      const args = (what: string, ms: number): string[] =>
+        [SCRIPT, build.folder, what, count, ms].map(String);
+      run.record(build, { what: "proposals/s", load }, await numberFrom(args("speed", measureMs)));
+      const bytes = await numberFrom([...NO_COLLECTION, ...args("allocation", 200)]);
+      run.record(build, { what: "allocated bytes each", load }, bytes);
     });
   }
-  return rows;
 }
 
-async function run(what: string, batch: number, ms: number, flags: string[] = []): Promise<number> {
-  const args = [...flags, SCRIPT, what, String(batch), String(Math.round(ms))];
+async function numberFrom(args: readonly string[]): Promise<number> {
   const { stdout } = await promisify(execFile)(process.execPath, args);
-  return JSON.parse(stdout) as number;
+  return Number(stdout);
 }

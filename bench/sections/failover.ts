@@ -1,74 +1,36 @@
-/**
- * Section `failover`: the time from killing the leader until the next write of a client is acknowledged. The killed member is
- * restarted before the next trial.
- */
+/** Section `failover`: the time from a SIGKILL of the leader until the next write of a client with default settings is acknowledged. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { defaultRaftOptions } from "../../src/core/index.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import type { Child } from "../child.ts";
-import { QuorateCluster } from "../quorate/cluster.ts";
+import type { Clusters } from "../clusters.ts";
+import type { QuorateSystem } from "../quorate/cluster.ts";
+import type { Run } from "../run.ts";
 
-export interface FailoverRow {
-  /** For each trial, the time from the kill to the next leader. */
-  readonly electedMs: readonly number[];
-  /** For each trial, the time from the kill to the acknowledgement of the next write. */
-  readonly writableMs: readonly number[];
-  /** Minimum election timeout. The maximum is twice as long. */
-  readonly electionTimeoutMs: number;
+/** Longer than the interval between two heartbeats. */
+const MAX_PAUSE_MS = 200;
+
+export async function measureFailover(run: Run, clusters: Clusters): Promise<void> {
+  const systems = await clusters.quorate();
+  run.progress.step("killing the leader");
+  await run.inTurns(systems, run.plan.kills, async (system) => {
+    run.record(system, { what: "failover in ms" }, await killLeader(system));
+  });
 }
 
-const { electionTimeoutMs, heartbeatIntervalMs } = defaultRaftOptions;
-
-export async function measureFailover(
-  kills: number,
-  onTrial: (trial: number, writableMs: number) => void,
-): Promise<FailoverRow> {
-  const cluster = await QuorateCluster.start(3, { machine: "store" });
-  const client = await cluster.connect();
-  const electedMs: number[] = [];
-  const writableMs: number[] = [];
-  try {
-    for (let trial = 0; trial < kills; trial += 1) {
-      const times = await kill(cluster, client);
-      electedMs.push(times.electedMs);
-      writableMs.push(times.writableMs);
-      onTrial(trial, times.writableMs);
-    }
-  } finally {
-    await client.close();
-    await cluster.stop();
-  }
-  return { electedMs, writableMs, electionTimeoutMs };
-}
-
-async function kill(
-  cluster: QuorateCluster,
-  client: KvClient,
-): Promise<{ electedMs: number; writableMs: number }> {
-  const leader = await cluster.leader();
-  const [id = ""] = [...cluster.members].find(([, member]) => member === leader) ?? [];
+/** Returns the time until the next write. Starts the killed member again. */
+async function killLeader(system: QuorateSystem): Promise<number> {
+  await using client = system.connect();
   await client.put("trial", "before");
+  const { leaderHint } = await client.waitForLeader();
+  const id = leaderHint?.id ?? "";
   // A random moment between two heartbeats.
-  await sleep(Math.random() * heartbeatIntervalMs);
+  await sleep(Math.random() * MAX_PAUSE_MS);
 
-  cluster.members.delete(id);
   const killedAt = performance.now();
-  const gone = leader.kill();
-  const elected = untilNextLeader([...cluster.members.values()]);
+  await system.member(id).kill();
   await client.put("trial", "after");
-  const writableMs = performance.now() - killedAt;
-  const electedMs = (await elected) - killedAt;
-  await gone;
+  const tookMs = performance.now() - killedAt;
 
-  const again = await cluster.launch(id);
-  await again.untilApplied();
-  // Until all members follow the new leader.
-  await sleep(4 * heartbeatIntervalMs);
-  return { electedMs, writableMs };
-}
-
-async function untilNextLeader(members: readonly Child[]): Promise<number> {
-  await Promise.race(members.map((member) => member.untilLeader()));
-  return performance.now();
+  await system.launch(id);
+  await system.untilCaughtUp(id);
+  return tookMs;
 }

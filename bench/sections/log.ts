@@ -5,88 +5,53 @@
 
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import type { Child } from "../child.ts";
+import type { Clusters } from "../clusters.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
-import { usageOf } from "../process-usage.ts";
-import { QuorateCluster } from "../quorate/cluster.ts";
+import { mebibytes, usageOf } from "../process-usage.ts";
+import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
+import type { Run } from "../run.ts";
+import { sum } from "../statistics.ts";
 
-export interface LogRow {
-  readonly entries: number;
-  /** Writes per second while the log grew to this length. */
-  readonly writesPerSecond: number;
-  readonly folderBytes: number;
-  /** Memory of the process at this length. */
-  readonly filledBytes: number;
-  /** After a SIGKILL, the time from the start of the node until its log is open. */
-  readonly openMs: number;
-  /** The same, until the node leads and has applied the whole log. */
-  readonly appliedMs: number;
-  /** Memory of the process after that. */
-  readonly recoveredBytes: number;
-}
-
-const CONCURRENCY = 1000;
-
-export async function measureLog(
-  lengths: readonly number[],
-  valueBytes: number,
-  onRow: (row: LogRow) => void,
-): Promise<LogRow[]> {
-  const cluster = await QuorateCluster.start(1, { machine: "map", snapshots: false });
-  const rows: LogRow[] = [];
-  try {
-    for (const entries of lengths) {
-      const row = await grow(cluster, rows.at(-1)?.entries ?? 0, entries, valueBytes);
-      rows.push(row);
-      onRow(row);
-    }
-  } finally {
-    await cluster.stop();
+export async function measureLog(run: Run, clusters: Clusters): Promise<void> {
+  const systems = await clusters.ofEachBuild((build) =>
+    EmbeddedSystem.start(build, 1, { snapshots: false }),
+  );
+  let before = 0;
+  for (const entries of run.plan.entries) {
+    run.progress.step(`${entries} entries`);
+    for (const system of systems) await grow(run, system, before, entries);
+    before = entries;
   }
-  return rows;
 }
 
 /** Writes until the log has grown from `before` entries to `entries`. */
 async function grow(
-  cluster: QuorateCluster,
+  run: Run,
+  system: EmbeddedSystem,
   before: number,
   entries: number,
-  valueBytes: number,
-): Promise<LogRow> {
-  const member = await cluster.leader();
-  const { count, elapsedMs } = await member.run({
-    operation: "put",
-    concurrency: CONCURRENCY,
-    connections: 0,
-    valueBytes,
+): Promise<void> {
+  const record = (what: string, value: number | undefined): void =>
+    run.record(system, { what, load: { count: entries, unit: "entries" } }, value);
+  const { perSecond } = await run.measure(system, {
+    concurrency: 1000,
     warmUpMs: 0,
     measureMs: UNLIMITED_MS,
     operations: entries - before,
   });
-  const filledBytes = memoryOf(member);
+  const member = await system.leader();
+  record("writes/s", perSecond);
+  record("memory in MiB", mebibytes(usageOf(member.pid)?.anonymousBytes));
   await member.kill();
-  const folderBytes = await sizeOf(cluster.folder);
+  record("folder in MiB", mebibytes(await sizeOf(system.folder)));
 
-  const again = await cluster.launch("n1");
-  const appliedMs = await again.untilApplied();
-  await cluster.leader();
-  return {
-    entries,
-    writesPerSecond: (count / elapsedMs) * 1000,
-    folderBytes,
-    filledBytes,
-    openMs: again.openMs,
-    appliedMs,
-    recoveredBytes: memoryOf(again),
-  };
-}
-
-function memoryOf({ pid }: Child): number {
-  return usageOf(pid)?.anonymousBytes ?? 0;
+  const again = await system.launch("n1");
+  record("ms until it is open", again.openMs);
+  record("ms until it is applied", await again.untilApplied());
 }
 
 async function sizeOf(folder: string): Promise<number> {
   const names = await readdir(folder, { recursive: true });
   const stats = await Promise.all(names.map((name) => stat(join(folder, name))));
-  return stats.filter((each) => each.isFile()).reduce((total, { size }) => total + size, 0);
+  return sum(stats.filter((each) => each.isFile()).map(({ size }) => size));
 }

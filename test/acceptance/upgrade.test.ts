@@ -12,7 +12,7 @@ import { execFile } from "node:child_process";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../bench/quorate/build.ts";
@@ -135,7 +135,7 @@ test(
     await before.start();
 
     const { endpoints, ids } = before;
-    const connectOld = await clientsOf({ dist: `${pathToFileURL(join(checkout, "dist")).href}/` });
+    const connectOld = await clientsOf(checkout);
     const clients = [connectOld({ endpoints }), KvClient.connect({ endpoints })] as const;
     const [oldClient, client] = clients;
     onTestFinished(() => Promise.all(clients.map((each) => each.close())).then(() => undefined));

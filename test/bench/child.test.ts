@@ -9,5 +9,7 @@ test("a process that fails to start rejects with its output", async () => {
   await expect(Child.start(process.execPath, ["-e", script])).rejects.toThrow(
     /^no member of etcd leads$/,
   );
-  await expect(Child.start(process.execPath, ["-e", "0"])).rejects.toThrow(/has ended$/);
+  await expect(Child.start(process.execPath, ["-e", "console.error(6 * 7)"])).rejects.toThrow(
+    /^42\n.* has ended$/,
+  );
 });

@@ -1,24 +1,22 @@
 import { describe, expect, test } from "vitest";
 import { bytesWrittenIn } from "../../bench/disk-probe.ts";
-import { measuredOf, medianOf } from "../../bench/measured.ts";
+import { measuredOf } from "../../bench/measured.ts";
 import type { Sample } from "../../bench/measured.ts";
-import { pooled } from "../../bench/sections/store.ts";
-import { median, ratioOfMedians } from "../../bench/statistics.ts";
-import { storeRow } from "./support.ts";
+import { estimateOf, median, ratioOf } from "../../bench/statistics.ts";
 
-function usage(cpuMicros: number, wroteBytes: number, residentBytes: number) {
-  return { cpuMicros, wroteBytes, residentBytes, anonymousBytes: 1 };
+function usage(cpuMicros: number, residentBytes: number) {
+  return { cpuMicros, residentBytes, anonymousBytes: 1 };
 }
 
 const begin: Sample = {
-  servers: [usage(1_000_000, 500, 10), usage(0, 0, 30)],
-  load: usage(5_000_000, 0, 0),
+  servers: [usage(1_000_000, 10), usage(0, 30)],
+  load: usage(5_000_000, 0),
   machine: { allMicros: 10_000_000, ownMicros: 9_000_000 },
   diskBytes: 1_000_000,
 };
 const end: Sample = {
-  servers: [usage(1_040_000, 1500, 20), usage(60_000, 3000, 10)],
-  load: usage(6_000_000, 0, 0),
+  servers: [usage(1_040_000, 20), usage(60_000, 10)],
+  load: usage(6_000_000, 0),
   machine: { allMicros: 14_000_000, ownMicros: 12_000_000 },
   diskBytes: 1_007_000,
 };
@@ -37,47 +35,33 @@ describe("the figures of a measurement", () => {
     const measured = measuredOf(answered, begin, end);
     expect(measured).toMatchObject({
       perSecond: 500,
-      p50Ms: 0.1,
-      p99Ms: 0.2,
-      cpuMicros: [60, 40],
+      serversMicros: 100,
+      clientsMicros: 1000,
       diskBytes: 7,
-      wroteBytes: 4,
       residentBytes: 20,
-      loadCores: 0.5,
       othersCores: 0.5,
     });
   });
 
-  test("without responses and resource data, all figures are 0", () => {
+  test("resources that the operating system does not report are missing instead of 0", () => {
     const nothing = { servers: [undefined], load: undefined, machine: undefined, diskBytes: 0 };
-    const measured = measuredOf({ ...answered, count: 0, latency: [] }, nothing, nothing);
-    expect(measured).toMatchObject({ perSecond: 0, p99Ms: 0, cpuMicros: [0], othersCores: 0 });
+    const measured = measuredOf(answered, nothing, nothing);
+    expect(measured).toMatchObject({
+      serversMicros: undefined,
+      diskBytes: undefined,
+      residentBytes: undefined,
+      othersCores: undefined,
+    });
   });
 
   test("a server that ended during the measurement is reported and never counts negatively", () => {
     const [first] = end.servers;
     const measured = measuredOf(answered, begin, { ...end, servers: [first, undefined] });
     expect(measured).toMatchObject({
-      cpuMicros: [40, 0],
+      serversMicros: 40,
       failed: 1,
       failure: "a server has ended",
     });
-    const other = measuredOf(answered, begin, { ...end, servers: [undefined, first] });
-    expect(other).toMatchObject({ cpuMicros: [1040, 0], failed: 1 });
-  });
-
-  test("several rounds give the median of each figure, with all latencies and errors", () => {
-    const measured = measuredOf(answered, begin, end);
-    const rounds = [
-      { ...measured, perSecond: 1, p99Ms: 9, failed: 2, failure: "busy" },
-      { ...measured, perSecond: 3, p99Ms: 7 },
-      { ...measured, perSecond: 2, p99Ms: 8 },
-    ];
-    expect(medianOf(rounds)).toMatchObject({ perSecond: 2, p99Ms: 8, failed: 2, failure: "busy" });
-    expect(medianOf(rounds).latency).toEqual([
-      [100, 294],
-      [200, 6],
-    ]);
   });
 });
 
@@ -104,23 +88,24 @@ describe("statistics", () => {
     expect([median([]), median([4]), median([9, 1]), median([3, 1, 2])]).toEqual([0, 4, 5, 2]);
   });
 
-  test("ratioOfMedians divides the medians and returns 0 for an empty list", () => {
-    expect(ratioOfMedians([100, 10, 120], [50, 5, 40])).toBe(2.5);
-    expect(ratioOfMedians([100], [50, 20, 25])).toBe(4);
-    expect(ratioOfMedians([1], [0])).toBe(0);
+  test("the noise of a few rounds is half their range, and one round has none", () => {
+    expect(estimateOf([[100, 90, 130]])).toEqual({ value: 100, noise: 0.2 });
+    expect(estimateOf([[100]])).toEqual({ value: 100, noise: undefined });
   });
-});
 
-test("two servers of a build give one row with the means, the longest blocks and the figures of both", () => {
-  const first = storeRow({ lane: "quorate", readableMs: 400, blockedMs: { writing: 3 } });
-  const second = storeRow({
-    lane: "quorate",
-    readableMs: 600,
-    blockedMs: { writing: 9 },
-    failed: 1,
+  test("one slow round among many does not add to the noise", () => {
+    expect(estimateOf([[1, 99, 100, 100, 100, 100, 100, 100, 101, 101]]).noise).toBe(0.01);
   });
-  expect(pooled([first, second])).toEqual({
-    ...storeRow({ lane: "quorate", readableMs: 500, blockedMs: { writing: 9 }, failed: 1 }),
-    clusters: [...first.clusters, ...second.clusters],
+
+  test("the noise includes a lasting difference between two clusters", () => {
+    const [slow, fast] = [[80, 80, 80], Array.from({ length: 20 }, () => 100)];
+    expect(estimateOf([slow, fast]).noise).toBe(0.1);
+    expect(estimateOf([[...slow, ...fast]]).noise).toBe(0);
+  });
+
+  test("a ratio has the noise of both figures, and there is no ratio to 0", () => {
+    const some = { value: 6, noise: 0.75 };
+    expect(ratioOf(some, { value: 3, noise: 1 })).toEqual({ value: 2, noise: 1.25 });
+    expect(ratioOf(some, { value: 0, noise: undefined })).toBeUndefined();
   });
 });

@@ -1,17 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { chartSvg, linearTicks, logTicks, shortNumber } from "../../bench/report/chart.ts";
-import { chartGroups } from "../../bench/report/charts.ts";
+import { chartsOf } from "../../bench/report/charts.ts";
 import { asPage } from "../../bench/report/page.ts";
-import { logRow, results, row, storeRow } from "./support.ts";
-
-const found = results({
-  rows: [
-    row({ lane: "bare", concurrency: 1, perSecond: 1700 }),
-    row({ lane: "quorate", concurrency: 1, perSecond: 1200 }),
-    row({ lane: "quorate", concurrency: 64, perSecond: 12_000, failed: 1, failure: "<full>" }),
-  ],
-  failover: { electedMs: [600, 550], writableMs: [700, 580], electionTimeoutMs: 500 },
-});
+import { figure, results } from "./support.ts";
 
 describe("a chart", () => {
   test("larger values are drawn higher", () => {
@@ -59,64 +50,27 @@ describe("a chart", () => {
   });
 });
 
+function points(...figures: Parameters<typeof chartsOf>[0]) {
+  return chartsOf(figures, []).map(({ series }) =>
+    series[0]?.points.map(({ x, y }) => `${x}:${y}`),
+  );
+}
+
 describe("the page of a run", () => {
-  test("the page has charts only for measured sections", () => {
-    expect(chartGroups(found).map(({ title, charts }) => [title, charts.length])).toEqual([
-      ["Throughput against concurrency", 1],
-      ["p99 against concurrency", 1],
-      ["Latency by percentile, closed loop", 2],
-      ["After a SIGKILL of the leader", 1],
-    ]);
-    expect(asPage(found).match(/<svg /g)).toHaveLength(5);
+  test("a quantity is plotted by load, or by round if it has only one load", () => {
+    const few = figure({ load: { count: 1, unit: "clients" }, clusters: [[1, 2, 9]] });
+
+    expect(points(few, figure({}))).toEqual([["1:2", "64:1000"]]);
+    expect(points(few)).toEqual([["1:1", "2:2", "3:9"]]);
   });
 
-  test("a chart shows how long it takes to open and to apply the log", () => {
-    const charts = chartGroups(results({ log: [logRow({ openMs: 5 })] })).flatMap(
-      (group) => group.charts,
-    );
-    const opening = charts.find(({ title }) => title === "opening the log after a SIGKILL");
-    expect(opening?.series.map(({ name, points }) => [name, points[0]?.y])).toEqual([
-      ["open", 5],
-      ["applied", 10],
-    ]);
-  });
+  test("the page has plots and notes, loads nothing, and escapes all text", () => {
+    const page = asPage(results({ figures: [figure({})], errors: ["<full>"] }), true);
 
-  test("charts compare the systems by their number of keys, and show what blocked quorate", () => {
-    const store = [10_000, 100_000].flatMap((keys) => [
-      storeRow({ lane: "etcd", keys }),
-      storeRow({ lane: "quorate", keys, blockedMs: { writing: keys / 10_000 } }),
-    ]);
-    const charts = chartGroups(results({ store })).flatMap((group) => group.charts);
-    expect(charts.map(({ title }) => title)).toEqual([
-      "memory",
-      "from a restart to the first read",
-      "linearizable reads of random keys",
-      "longest block of quorate's event loop",
-    ]);
-    expect(charts[0]?.series.map(({ name, points }) => [name, points.length])).toEqual([
-      ["etcd", 2],
-      ["quorate", 2],
-    ]);
-    expect(charts[3]?.series[0]).toMatchObject({
-      name: "writing",
-      points: [
-        { x: 10_000, y: 1 },
-        { x: 100_000, y: 10 },
-      ],
-    });
-  });
-
-  test("the page loads nothing and escapes all text", () => {
-    const page = asPage(found);
-    expect(page).not.toMatch(/\b(src|href)=|url\(|@import/);
+    expect(page).toContain("<svg ");
+    expect(page).toContain("The machine was quiet");
+    expect(page).not.toMatch(/\b(src|href)=|url\(|@import|NaN/);
     expect(page).toContain("&lt;full&gt;");
     expect(page).not.toContain("<full>");
-  });
-
-  test("the page has the targets, the command and the notes about the machine", () => {
-    const page = asPage(found);
-    expect(page).toContain('<b class="FAIL">FAIL</b>');
-    expect(page).toContain("npm run bench");
-    expect(page).toContain("The machine was quiet");
   });
 });

@@ -1,121 +1,112 @@
-/** A very short run of the built benchmark: its processes start, measure and end. */
+/** Very short runs of the built benchmark: its processes start, measure and end. */
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import type { Results } from "../../bench/results.ts";
 
-const PROGRAM = fileURLToPath(new URL("../../dist/bench/main.js", import.meta.url));
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
+const PROGRAM = join(ROOT, "dist/bench/main.js");
 
-test("a short run measures every system, reads faster with a lease, and writes the HTML page", async () => {
+async function newFolder(): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), "quorate-smoke-"));
-  const report = join(folder, "bench.html");
-  const args = "--quick --only embedded,members,values --seconds 0.2 --concurrency 4 --json";
-  const { stdout } = await promisify(execFile)(process.execPath, [
-    PROGRAM,
-    ...args.split(" "),
-    "--report",
-    report,
-  ]);
-  const { rows } = JSON.parse(stdout) as Results;
+  onTestFinished(() => rm(folder, { recursive: true }));
+  return folder;
+}
 
-  expect(rows.map(({ section, lane, concurrency }) => [section, lane, concurrency])).toEqual([
-    ["embedded", "bare", 4],
-    ["embedded", "quorate", 4],
-    ...[1, 256].flatMap((callers) =>
-      ["quorate", "follower", "lease"].map((lane) => ["members", lane, callers]),
-    ),
-    ["values", "quorate", 16],
-    ["values", "quorate", 16],
-  ]);
-  expect(
-    rows.filter(({ perSecond, p50Ms, failed }) => !(perSecond > 0 && p50Ms > 0 && failed === 0)),
-  ).toEqual([]);
-  const [linearizable, , lease] = rows.filter(({ section }) => section === "members");
-  expect(lease?.perSecond).toBeGreaterThan(linearizable?.perSecond ?? 0);
-  expect(await readFile(report, "utf8")).toContain("</html>");
-  await rm(folder, { recursive: true });
-});
+/** Runs the benchmark without a PATH, so that it finds no other system. */
+function bench(cwd: string, args: string): Promise<{ stdout: string; stderr: string }> {
+  const options = { cwd, env: { ...process.env, PATH: "" } };
+  return promisify(execFile)(process.execPath, [PROGRAM, "--quick", ...args.split(" ")], options);
+}
 
-test("a store is measured with many keys, and with locks, leases and watches", async () => {
-  const args = "--quick --only store,coordination --seconds 0.2 --entries 300 --json".split(" ");
-  // Without PATH, no other system is found.
-  const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, ...args], {
-    env: { ...process.env, PATH: "" },
-  });
-  const { store, rows, watch } = JSON.parse(stdout) as Results;
-  expect(store).toMatchObject([{ lane: "quorate", keys: 300, failed: 0 }]);
-  const [stored] = store;
-  expect(stored?.readableMs).toBeGreaterThan(0);
-  expect(stored?.readsPerSecond).toBeGreaterThan(0);
-  const { writing = 0, sending = 0, receiving = 0 } = stored?.blockedMs ?? {};
-  expect(Math.min(writing, sending, receiving)).toBeGreaterThan(0);
+/** Returns a package with the programs of this build in another place, and without the benchmark. */
+async function movedBuild(): Promise<string> {
+  const folder = await newFolder();
+  const manifest = await readFile(join(ROOT, "package.json"), "utf8");
+  await writeFile(join(folder, "package.json"), manifest.replaceAll("dist/src/", "moved/"));
+  await symlink(join(ROOT, "dist/src"), join(folder, "moved"));
+  return folder;
+}
 
-  const loads = rows.map(({ section, lane, perSecond, failed }) => [
-    section,
-    lane,
-    perSecond > 0,
-    failed,
+test("the default run prints one table, says how to get etcd and Redis, and writes the page", async () => {
+  const folder = await newFolder();
+
+  const { stdout, stderr } = await bench(folder, "--clients 1");
+
+  expect(stdout.match(/^\| \w[^|]*\w/gm)).toEqual([
+    "| writes/s, 1 client",
+    "| reads/s, 1 client",
+    "| median latency in ms, 500 writes/s",
+    "| p99 latency in ms, 500 writes/s",
+    "| failover in ms",
   ]);
-  expect(loads).toEqual([
-    ["leases", "quorate", true, 0],
-    ["leases", "with leases", true, 0],
-    ["locks", "quorate", true, 0],
-  ]);
-  expect(watch).toMatchObject([{ lane: "quorate", clients: 100, failed: 0 }]);
-  expect(watch[0]?.halfMs).toBeGreaterThan(0);
+  expect(stdout).toMatch(/apt install etcd-server.*\n.*apt install redis-server/);
+  expect(stdout).not.toContain("failed");
+  expect(stderr).toContain("failover (4 of 4)");
+  expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
 }, 120_000);
 
-test("two clusters of another build take turns with two of this one", async () => {
-  const args = ["--quick", "--only", "nodes", "--seconds", "0.2", "--json", "--against"];
-  const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, ...args, ROOT]);
-  const { rows, versions } = JSON.parse(stdout) as Results;
-  const inShort = rows.map(({ lane, clusters, rounds, failed }) => {
-    const isLoaded = clusters.every(({ perSecond }) => perSecond > 0);
-    return [lane, clusters.length, isLoaded, rounds.length, failed];
-  });
-  expect(inShort).toEqual([
-    ["quorate", 2, true, 2, 0],
-    ["other build", 2, true, 2, 0],
-  ]);
-  expect(versions).toMatchObject({ "other build": expect.stringContaining(ROOT) as string });
+test("locks, jobs, watches, embedded members and the core are measured without failures", async () => {
+  const sections = ["locks", "jobs", "watch", "embedded", "core"];
+  const args = `--only ${sections.join()} --clients 4 --json`;
 
-  const wrong = promisify(execFile)(process.execPath, [PROGRAM, ...args, tmpdir()]);
-  await expect(wrong).rejects.toMatchObject({
+  const { figures, failures } = JSON.parse(
+    (await bench(await newFolder(), args)).stdout,
+  ) as Results;
+
+  expect(failures).toEqual([]);
+  expect([...new Set(figures.map(({ section }) => section))]).toEqual(sections);
+}, 180_000);
+
+test("another build is reached only through its package.json, and each build has two clusters", async () => {
+  const args = "--only log,store --entries 100 --json --against .";
+
+  const { figures } = JSON.parse((await bench(await movedBuild(), args)).stdout) as Results;
+
+  const rows = (name: string): string[] =>
+    figures
+      .filter(({ system }) => system === name)
+      .map(({ section, what }) => `${section} ${what}`);
+  expect(rows("other build")).toEqual(rows("quorate"));
+  expect(rows("quorate")).toContain("log ms until it is open");
+  expect(rows("quorate")).toContain("store longest block in ms, receiving");
+  const signs = figures.map(({ clusters }) => clusters.flat().map(Math.sign).join());
+  expect(new Set(signs)).toEqual(new Set(["1,1"]));
+}, 180_000);
+
+test("--against refuses a folder without quorate", async () => {
+  await expect(bench(await newFolder(), "--against .")).rejects.toMatchObject({
     code: 2,
-    stderr: expect.stringContaining("--against takes a folder with a built checkout") as string,
+    stderr: expect.stringContaining("--against takes a folder with the package.json") as string,
   });
 });
 
 test("figures are printed even if the HTML page cannot be written", async ({ skip }) => {
   skip(!existsSync("/dev/full"), "there is no device here that is always full");
-  const args = "--quick --only log --entries 100 --json --report /dev/full".split(" ");
-  const ended: unknown = await promisify(execFile)(process.execPath, [PROGRAM, ...args]).catch(
-    (error: unknown) => error,
-  );
-  expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("ENOSPC") as string });
-  expect(JSON.parse((ended as { stdout: string }).stdout)).toMatchObject({
-    log: [{ entries: 100 }],
+  await expect(bench(ROOT, "--only log --entries 100 --report /dev/full")).rejects.toMatchObject({
+    code: 2,
+    stdout: expect.stringContaining("writes/s, 100 entries") as string,
+    stderr: expect.stringContaining("ENOSPC") as string,
   });
 });
 
 test("closing the terminal leaves no temporary folder", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "quorate-smoke-"));
-  const bench = spawn(process.execPath, [PROGRAM, "--quick", "--only", "nodes"], {
-    env: { ...process.env, TMPDIR: folder },
+  const folder = await newFolder();
+  const running = spawn(process.execPath, [PROGRAM, "--only", "members"], {
+    cwd: folder,
+    env: { ...process.env, TMPDIR: folder, PATH: "" },
     stdio: ["ignore", "ignore", "pipe"],
   });
-  const ended = once(bench, "exit");
-  for await (const text of bench.stderr.setEncoding("utf8"))
-    if (String(text).includes("measuring")) bench.kill("SIGHUP");
+  const ended = once(running, "exit");
+  for await (const text of running.stderr.setEncoding("utf8"))
+    if (String(text).includes("warming up")) running.kill("SIGHUP");
   await ended;
-  expect(await readdir(folder)).toEqual([]);
-  await rm(folder, { recursive: true });
+  expect(await readdir(folder)).toEqual(["bench.html"]);
 });

@@ -1,0 +1,97 @@
+/** A cluster of processes that each embed a `RaftNode`, and create the load themselves. */
+
+import { join } from "node:path";
+import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { Child } from "../child.ts";
+import type { Job } from "../load/job.ts";
+import type { Measured } from "../measured.ts";
+import { measureWith } from "../system.ts";
+import type { System } from "../system.ts";
+import type { Build } from "./build.ts";
+
+/** The argument of `embedded-member.ts`. */
+export interface MemberOptions {
+  /** Folder of the build. */
+  readonly build: string;
+  readonly id: string;
+  readonly members: readonly { readonly id: string; readonly address: string }[];
+  readonly folder: string;
+  /** Whether the member takes snapshots. */
+  readonly snapshots: boolean;
+}
+
+type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
+
+/** Maximum time until a member leads. */
+const PATIENCE_MS = 30_000;
+
+export class EmbeddedSystem implements System {
+  readonly name: Build["name"];
+  readonly folder: string = scratchFolder("bench-embedded");
+  readonly #options: ClusterOptions;
+  readonly #members = new Map<string, Child>();
+
+  private constructor(name: Build["name"], options: ClusterOptions) {
+    this.name = name;
+    this.#options = options;
+  }
+
+  /** Resolves when a member leads. */
+  static async start(
+    build: Build,
+    size: number,
+    { snapshots }: Pick<MemberOptions, "snapshots"> = { snapshots: true },
+  ): Promise<EmbeddedSystem> {
+    const base = await freeBasePort(size);
+    const members = Array.from({ length: size }, (_, n) => ({
+      id: `n${n + 1}`,
+      address: `127.0.0.1:${base + n}`,
+    }));
+    const system = new EmbeddedSystem(build.name, { build: build.folder, members, snapshots });
+    try {
+      await Promise.all(members.map(({ id }) => system.launch(id)));
+      await system.leader();
+    } catch (error) {
+      await system.stop();
+      throw error;
+    }
+    return system;
+  }
+
+  async launch(id: string): Promise<Child> {
+    const options: MemberOptions = { ...this.#options, id, folder: join(this.folder, id) };
+    const member = await Child.node("quorate/embedded-member.js", JSON.stringify(options));
+    this.#members.set(id, member);
+    return member;
+  }
+
+  /** Waits for a leader and returns it. */
+  async leader(): Promise<Child> {
+    const found = new AbortController();
+    const signal = AbortSignal.any([found.signal, AbortSignal.timeout(PATIENCE_MS)]);
+    try {
+      return await Promise.race(
+        [...this.#members.values()].map(async (member) => {
+          await member.untilLeader(signal);
+          return member;
+        }),
+      );
+    } finally {
+      found.abort();
+    }
+  }
+
+  async measure(job: Job): Promise<Measured> {
+    const members = [...this.#members.values()];
+    const leader = await this.leader();
+    const follower = members.find((member) => member !== leader);
+    const pids = members.map(({ pid }) => pid);
+    return measureWith((job.atFollower === true ? follower : undefined) ?? leader, pids, job);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#members.values()].map((member) => member.kill()));
+    removeScratch(this.folder);
+  }
+}

@@ -1,0 +1,158 @@
+/** Measures systems in turns, so that disturbances of the machine affect all of them, and collects their figures. */
+
+import { Histogram } from "./load/histogram.ts";
+import type { Job, LoadResult } from "./load/job.ts";
+import type { Measured } from "./measured.ts";
+import type { Plan, Section } from "./options.ts";
+import type { QuietWatch } from "./quiet-watch.ts";
+import { loadText } from "./report/tables.ts";
+import type { Distribution, Failure, Figure, Label, Load, Measurements } from "./results.ts";
+import type { System, SystemName } from "./system.ts";
+
+/** A cluster, or another source of figures. Values of different objects with the same name are kept apart. */
+export interface Named {
+  readonly name: SystemName;
+}
+
+export interface Progress {
+  /** Reports that a step begins. */
+  step(text: string): void;
+  /** Reports the round of the present step. */
+  round(round: number, rounds: number): void;
+}
+
+/** A load whose standard figures are recorded. */
+export interface Workload {
+  /** The operations, in the plural. */
+  readonly what: string;
+  readonly load: Load;
+  readonly job: Partial<Job>;
+}
+
+/** The settings of all jobs, unless a section changes them. */
+const JOB = { operation: "put", concurrency: 256, connections: 8, valueBytes: 128 } as const;
+
+/** Below this number of clients, most turns of a server handle a single request, and V8 optimizes its code again. */
+const FEW_CLIENTS = 16;
+
+export class Run {
+  readonly plan: Plan;
+  readonly progress: Progress;
+  /** The section that is being measured. */
+  section: Section = "writes";
+  readonly #watch: Pick<QuietWatch, "measured">;
+  readonly #figures = new Map<string, [Omit<Figure, "clusters">, Map<Named, number[]>]>();
+  readonly #distributions: Distribution[] = [];
+  readonly #failures = new Map<string, Failure>();
+  /** The kinds of load for which each system is warm. */
+  readonly #warm = new WeakMap<System, Set<string>>();
+
+  constructor(plan: Plan, watch: Pick<QuietWatch, "measured">, progress: Progress) {
+    this.plan = plan;
+    this.#watch = watch;
+    this.progress = progress;
+  }
+
+  get measurements(): Measurements {
+    return {
+      figures: [...this.#figures.values()].map(([figure, clusters]) => ({
+        ...figure,
+        clusters: [...clusters.values()],
+      })),
+      distributions: this.#distributions,
+      failures: [...this.#failures.values()],
+    };
+  }
+
+  /** Adds the value of one round to a figure. Does nothing if the value could not be measured. */
+  record(source: Named, label: Label, value: number | undefined): void {
+    if (value === undefined) return;
+    const figure = { section: this.section, system: source.name, ...label };
+    const key = JSON.stringify(figure);
+    const clusters = this.#figures.get(key)?.[1] ?? new Map<Named, number[]>();
+    clusters.set(source, [...(clusters.get(source) ?? []), value]);
+    this.#figures.set(key, [figure, clusters]);
+  }
+
+  recordFailures({ name: system }: Named, result: Pick<LoadResult, "failed" | "failure">): void {
+    if (result.failed === 0) return;
+    const { section } = this;
+    const key = `${section} ${system}`;
+    const { count = 0, message = result.failure ?? "" } = this.#failures.get(key) ?? {};
+    this.#failures.set(key, { section, system, count: count + result.failed, message });
+  }
+
+  /** Calls `measure` for each item in each round. Every second round is reversed, because the order changes the results. */
+  async inTurns<Item>(
+    items: readonly Item[],
+    rounds: number,
+    measure: (item: Item) => Promise<void>,
+  ): Promise<void> {
+    for (let round = 0; round < rounds; round += 1) {
+      this.progress.round(round + 1, rounds);
+      for (const item of round % 2 === 0 ? items : items.toReversed()) await measure(item);
+    }
+  }
+
+  /** Runs one job, and records its failures and the disturbances of the machine. */
+  async measure(system: System, job: Partial<Job>): Promise<Measured> {
+    const { warmUpMs, measureMs } = this.plan;
+    const measured = await system.measure({ ...JOB, warmUpMs, measureMs, ...job });
+    this.recordFailures(system, measured);
+    this.#watch.measured(measured.othersCores);
+    return measured;
+  }
+
+  /** Warms up the systems for a load, measures it in turns, and records its rate, its latency and its resources. */
+  async measureLoad(systems: readonly System[], workload: Workload): Promise<void> {
+    for (const system of systems) await this.warmUp(system, workload.job);
+    this.progress.step(`${workload.what}, ${loadText(workload.load)}`);
+    await this.inTurns(systems, this.plan.rounds, async (system) => {
+      this.#recordLoad(system, workload, await this.measure(system, workload.job));
+    });
+  }
+
+  /** Sends load until the code for a job is optimized. A new system first gets writes, so that reads find their keys. */
+  async warmUp(system: System, job: Partial<Job>): Promise<void> {
+    const { operation = "put", concurrency = JOB.concurrency, perSecond } = job;
+    const isLow = perSecond === undefined && concurrency < FEW_CLIENTS;
+
+    await this.#warmUpOnce(system, {}, 1);
+    if (operation !== "put") {
+      // A new queue needs five seconds until it runs all jobs that its limit allows.
+      const share = operation === "enqueue" ? 2 / 3 : 1 / 3;
+      await this.#warmUpOnce(system, { ...job, concurrency: JOB.concurrency }, share);
+    }
+    if (isLow) await this.#warmUpOnce(system, job, 1 / 3);
+  }
+
+  /** `share` is the duration as a share of the first warm-up. */
+  async #warmUpOnce(system: System, job: Partial<Job>, share: number): Promise<void> {
+    const { operation, concurrency, atFollower = false } = { ...JOB, ...job };
+    const kind = [operation, concurrency < FEW_CLIENTS, atFollower].join();
+    const kinds = this.#warm.get(system) ?? new Set();
+    if (kinds.has(kind)) return;
+    this.#warm.set(system, kinds.add(kind));
+    this.progress.step(`warming up ${system.name} (${operation}, ${concurrency} at a time)`);
+    const warmUpMs = (this.plan.firstWarmUpMs * share) / (system.isNative === true ? 4 : 1);
+    this.recordFailures(system, await system.measure({ ...JOB, ...job, warmUpMs, measureMs: 1 }));
+  }
+
+  #recordLoad(system: System, { what, load, job }: Workload, measured: Measured): void {
+    const record = (name: string, value: number | undefined, isDetail = true): void =>
+      this.record(system, { what: name, load, isDetail }, value);
+    const { latency } = measured;
+    const histogram = Histogram.of(latency);
+    const ms = (percent: number): number | undefined =>
+      histogram.total > 0 ? histogram.percentile(percent) / 1000 : undefined;
+    const isOpen = job.perSecond !== undefined;
+    // The rate of an open loop is given. The latency of a closed loop is mostly time in the queue.
+    record(`${what}/s`, measured.perSecond, isOpen);
+    record("median latency in ms", ms(50), !isOpen);
+    record("p99 latency in ms", ms(99), !isOpen);
+    record("server CPU in µs each", measured.serversMicros);
+    record("client CPU in µs each", measured.clientsMicros);
+    if (job.operation !== "get") record("disk bytes each", measured.diskBytes);
+    if (isOpen) this.#distributions.push({ system: system.name, load, latency });
+  }
+}

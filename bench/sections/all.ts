@@ -1,0 +1,39 @@
+/** The function that measures each section. */
+
+import type { Clusters } from "../clusters.ts";
+import type { Section } from "../options.ts";
+import type { Run } from "../run.ts";
+import { measureCore } from "./core.ts";
+import { measureFailover } from "./failover.ts";
+import * as loads from "./loads.ts";
+import { measureLog } from "./log.ts";
+import { measureMemory, measureStore } from "./store.ts";
+import { measureWatch } from "./watch.ts";
+
+type Measure = (run: Run, clusters: Clusters) => Promise<void>;
+
+export const MEASURES: Readonly<Record<Section, Measure>> = {
+  writes: loads.measureWrites,
+  reads: loads.measureReads,
+  latency: loads.measureLatency,
+  sockets: loads.measureSockets,
+  locks: loads.measureLocks,
+  jobs: loads.measureJobs,
+  watch: measureWatch,
+  failover: alone(measureFailover),
+  embedded: alone(loads.measureEmbedded),
+  members: alone(loads.measureMembers),
+  values: alone(loads.measureValues),
+  log: alone(measureLog),
+  store: alone(measureStore),
+  memory: alone(measureMemory),
+  core: alone(measureCore),
+};
+
+/** Stops the clusters of earlier sections before a section that needs new ones. */
+function alone(measure: Measure): Measure {
+  return async (run, clusters) => {
+    await clusters.stop();
+    await measure(run, clusters);
+  };
+}

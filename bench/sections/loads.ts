@@ -1,0 +1,140 @@
+/** The sections that measure the rate and the latency of a load. */
+
+import type { Clusters } from "../clusters.ts";
+import { JOB_BYTES } from "../load/job-data.ts";
+import type { Job } from "../load/job.ts";
+import { QuorateSystem } from "../quorate/cluster.ts";
+import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
+import type { Run } from "../run.ts";
+import { variantOf } from "../system.ts";
+import type { System } from "../system.ts";
+
+/** Number of clients that take and release locks. Each has its own connection and its own lease. */
+const LOCK_CLIENTS = 64;
+
+/** Numbers of jobs that wait or run. With one, the latency has no time in the queue. */
+const JOBS_AT_A_TIME = [1, 1000];
+
+/** Numbers of workers with which each system is fastest. Each has its own connections. */
+export const QUORATE_WORKERS = 2;
+const BULLMQ_WORKERS = 8;
+
+const MEMBERS = [1, 3, 5];
+const VALUE_BYTES = [16, 1024, 16 * 1024, 1024 * 1024];
+
+export async function measureWrites(run: Run, clusters: Clusters): Promise<void> {
+  await withClients(run, await writers(clusters), "writes", () => ({}));
+}
+
+/** Redis is left out, because a single server need not ask others whether it still leads. */
+export async function measureReads(run: Run, clusters: Clusters): Promise<void> {
+  const systems = [...(await clusters.quorate()), ...(await clusters.etcd())];
+  await withClients(run, systems, "reads", () => ({ operation: "get" }));
+}
+
+export async function measureLatency(run: Run, clusters: Clusters): Promise<void> {
+  const systems = await writers(clusters);
+  for (const perSecond of run.plan.rates) {
+    const load = { count: perSecond, unit: "writes/s" };
+    await run.measureLoad(systems, { what: "writes", load, job: { perSecond } });
+  }
+}
+
+export async function measureSockets(run: Run, clusters: Clusters): Promise<void> {
+  await withClients(run, await writers(clusters), "writes", (connections) => ({ connections }));
+}
+
+export async function measureLocks(run: Run, clusters: Clusters): Promise<void> {
+  const systems = [
+    ...(await clusters.quorate()),
+    ...(await clusters.etcd()).flatMap((etcd) => [
+      variantOf(etcd, "etcd Mutex", {}),
+      variantOf(etcd, "etcd v3lock", { byLockService: true }),
+    ]),
+  ];
+  await run.measureLoad(systems, {
+    what: "locks",
+    load: { count: LOCK_CLIENTS, unit: "clients" },
+    job: { operation: "lock", concurrency: LOCK_CLIENTS, connections: LOCK_CLIENTS },
+  });
+}
+
+export async function measureJobs(run: Run, clusters: Clusters): Promise<void> {
+  const systems = [
+    ...(await clusters.quorate()),
+    ...(await clusters.redis()).map((redis) => ({
+      ...variantOf(redis, "BullMQ", { connections: BULLMQ_WORKERS }),
+      // Its workers run in Node.
+      isNative: false,
+    })),
+  ];
+  for (const concurrency of JOBS_AT_A_TIME)
+    await run.measureLoad(systems, {
+      what: "jobs",
+      load: { count: concurrency, unit: "at a time" },
+      job: {
+        operation: "enqueue",
+        concurrency,
+        connections: QUORATE_WORKERS,
+        valueBytes: JOB_BYTES,
+      },
+    });
+}
+
+export async function measureEmbedded(run: Run, clusters: Clusters): Promise<void> {
+  const ours = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3));
+  await withClients(run, [...ours, ...(await clusters.bareLine("embedded"))], "writes", () => ({}));
+  const reads: readonly (readonly [unit: string, job: Partial<Job>])[] = [
+    ["at the leader", {}],
+    ["at a follower", { atFollower: true }],
+    ["with the leader's lease", { consistency: "lease" }],
+  ];
+  for (const [where, job] of reads)
+    for (const concurrency of [1, 256])
+      await run.measureLoad(ours, {
+        what: "reads",
+        load: { count: concurrency, unit: `readers ${where}` },
+        job: { operation: "get", concurrency, ...job },
+      });
+}
+
+export async function measureMembers(run: Run, clusters: Clusters): Promise<void> {
+  for (const count of MEMBERS) {
+    const systems = await clusters.ofEachBuild((build) => QuorateSystem.start(build, count));
+    await run.measureLoad(systems, { what: "writes", load: { count, unit: "members" }, job: {} });
+    await clusters.stop();
+  }
+}
+
+export async function measureValues(run: Run, clusters: Clusters): Promise<void> {
+  const systems = await clusters.quorate();
+  for (const valueBytes of VALUE_BYTES)
+    await run.measureLoad(systems, {
+      what: "writes",
+      load: { count: valueBytes, unit: "bytes" },
+      // Enough clients to keep the disk busy, and few keys, so that the largest values do not fill it.
+      job: { concurrency: 16, valueBytes, keys: 100 },
+    });
+}
+
+async function writers(clusters: Clusters): Promise<System[]> {
+  return [
+    ...(await clusters.quorate()),
+    ...(await clusters.etcd()),
+    ...(await clusters.redis()),
+    ...(await clusters.bareLine("tcp")),
+  ];
+}
+
+/** Measures a closed loop with each number of clients of the plan. */
+async function withClients(
+  run: Run,
+  systems: readonly System[],
+  what: string,
+  jobOf: (clients: number) => Partial<Job>,
+): Promise<void> {
+  for (const count of run.plan.clients) {
+    const job = { concurrency: count, ...jobOf(count) };
+    await run.measureLoad(systems, { what, load: { count, unit: "clients" }, job });
+  }
+}

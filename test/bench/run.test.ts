@@ -1,0 +1,66 @@
+/** The turns of a run, with systems that only note their jobs. */
+
+import { expect, test } from "vitest";
+import type { Clusters } from "../../bench/clusters.ts";
+import type { Job } from "../../bench/load/job.ts";
+import { measuredOf } from "../../bench/measured.ts";
+import { DEFAULT } from "../../bench/options.ts";
+import { Run } from "../../bench/run.ts";
+import { MEASURES } from "../../bench/sections/all.ts";
+import { sum } from "../../bench/statistics.ts";
+import type { System, SystemName } from "../../bench/system.ts";
+
+const NO_SAMPLE = { servers: [], load: undefined, machine: undefined, diskBytes: 0 };
+const ignore = (): void => undefined;
+
+function setUp(rounds = DEFAULT.rounds) {
+  const run = new Run(
+    { ...DEFAULT, rounds },
+    { measured: ignore },
+    { step: ignore, round: ignore },
+  );
+  const jobs: (Job & { readonly count: number })[] = [];
+  const system = (name: SystemName, count = 1, failed = 0): System => ({
+    name,
+    isNative: name === "etcd" || name === "Redis",
+    measure: async (job) => {
+      jobs.push({ ...job, count });
+      const result = { count, elapsedMs: 1000, latency: [], failed, failure: "busy" };
+      return measuredOf(result, NO_SAMPLE, NO_SAMPLE);
+    },
+    stop: async () => undefined,
+  });
+  return { run, jobs, system };
+}
+
+test("clusters take turns in alternating order, and those of one build share a figure", async () => {
+  const { run, jobs, system } = setUp(2);
+  const systems = [system("quorate", 1), system("other build", 2, 1), system("quorate", 3)];
+
+  await run.measureLoad(systems, { what: "writes", load: { count: 1, unit: "clients" }, job: {} });
+
+  // Each system is warmed up first.
+  expect(jobs.map(({ count }) => count).join("")).toBe("123123321");
+  const { figures, failures } = run.measurements;
+  expect(figures.map(({ system: name, clusters }) => `${name} ${clusters.join("|")}`)).toEqual([
+    "quorate 1,1|3,3",
+    "other build 2,2",
+  ]);
+  expect(failures).toMatchObject([{ system: "other build", count: 3, message: "busy" }]);
+});
+
+test("the loads of the default run with etcd and Redis leave a minute of three for starts and failover", async () => {
+  const { run, jobs, system } = setUp();
+  const [quorate, etcd, redis] = [system("quorate"), system("etcd"), system("Redis")];
+  const clusters = {
+    quorate: async () => [quorate],
+    etcd: async () => [etcd],
+    redis: async () => [redis],
+    bareLine: async () => [],
+  } as unknown as Clusters;
+
+  for (const section of DEFAULT.sections)
+    if (section !== "failover") await MEASURES[section](run, clusters);
+
+  expect(sum(jobs.map(({ warmUpMs, measureMs }) => warmUpMs + measureMs))).toBeLessThan(120_000);
+});
