@@ -127,6 +127,15 @@ test.each([
   expect(wrong).toEqual([]);
 });
 
+test("the command line and the page reach the store only through its exports", () => {
+  const wrong = ["src/cli", "src/dashboard"].flatMap(sourcesIn).flatMap((source) =>
+    importsOf(source)
+      .filter(({ target }) => target.startsWith("src/kv/") && target !== "src/kv/index.ts")
+      .map(({ target }) => `${source.path} -> ${target}`),
+  );
+  expect(wrong).toEqual([]);
+});
+
 test("the source code has no import cycles", () => {
   const imports = new Map(
     ["src", "sim", "bench"]

@@ -3,9 +3,10 @@
  * decoding of commands.
  */
 
-import type { NumberedCommand } from "../../src/protocol/session-command.ts";
 import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import { roughSizeOf } from "../../src/protocol/responses.ts";
+import type { NumberedCommand } from "../../src/protocol/session-command.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 
@@ -155,7 +156,7 @@ export class Model {
     }
     const result = this.store.apply(command, entry);
     const answer = { type: "applied", index: entry.index, result };
-    const bytes = bytesOf(result);
+    const bytes = roughSizeOf(result);
     const isLarge = bytes > MAX_SMALL_BYTES;
     session.results.set(sequence, { answer, start: isLarge ? this.#largeBytes : undefined });
     if (isLarge) this.#largeBytes += bytes;
@@ -165,35 +166,5 @@ export class Model {
   #answerOf({ answer, start }: ModelResult): unknown {
     const isKept = start === undefined || this.#largeBytes - start <= MAX_LARGE_BYTES;
     return isKept ? answer : { type: "refused", reason: "result-forgotten" };
-  }
-}
-
-/** The size as the store estimates it: 8 bytes for each number and code, and 1 for each list. */
-function bytesOf(result: KvResult): number {
-  const total = (results: readonly KvResult[]): number =>
-    results.reduce((sum, each) => sum + bytesOf(each), 1);
-  switch (result.status) {
-    case "committed":
-      return 9 + total(result.results);
-    case "conflict":
-      return 17 + bytesOf({ status: "mismatch", previous: result.current }) + total(result.results);
-    case "aborted":
-      return 17 + bytesOf(result.cause);
-    case "requested":
-      return result.state.status === "granted" ? 25 : 17;
-    case "finished":
-      return result.ends.reduce(
-        (sum, end) => sum + (end.status === "refused" ? end.reason.length : 8),
-        9,
-      );
-    case "redriven":
-      return 17;
-    case "deleted":
-      return 41;
-    default: {
-      const { previous } = result;
-      if (previous === undefined) return 9;
-      return 17 + (typeof previous.value === "number" ? 8 : previous.value.length);
-    }
   }
 }

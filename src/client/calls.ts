@@ -25,7 +25,7 @@ export type Accept<Value> = (index: LogIndex, value: unknown) => Value | Promise
 
 export const callRules: Rules<keyof CallOptions> = { signal: abortSignal, timeoutMs: milliseconds };
 const READ_TYPES = { linearizable: "read", lease: "lease-read", local: "local-read" } as const;
-const readRules: Rules<keyof ReadCallOptions> = {
+export const readRules: Rules<keyof ReadCallOptions> = {
   ...callRules,
   consistency: oneOf(...Object.keys(READ_TYPES)),
 };

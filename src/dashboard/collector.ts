@@ -3,17 +3,16 @@
  * added, and the endpoints can be a part of the members.
  */
 
-import type { Calls } from "../client/calls.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
-import { STORE_NAME } from "../kv/protocol/commands.ts";
-import { CoordinationCalls } from "../kv/client/coordination-calls.ts";
-import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
+import { STORE_NAME } from "../kv/index.ts";
+import type { KvClient } from "../kv/index.ts";
 import { readLocks } from "./locks.ts";
 import { answerOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
-import type { DashboardState, LockList, Playground, QueueState } from "./state.ts";
 import { readQueues } from "./queues.ts";
+import type { DashboardState, LockList, Playground, QueueState } from "./state.ts";
+import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 
 const INTERVAL_MS = 500;
 
@@ -27,7 +26,7 @@ export interface CollectorOptions {
   /** Addresses of members. */
   readonly endpoints: readonly string[];
   /** Reads locks and queues. */
-  readonly calls: Calls;
+  readonly client: KvClient;
   /** Creates a link for each client. */
   readonly link: () => ClientLink;
   readonly clock: Clock;
@@ -131,14 +130,14 @@ export class Collector {
 
   /** Reads locks and queues only while a page shows them. While the cluster has no leader, the page keeps the last ones. */
   async #readStore(): Promise<void> {
-    const { calls, clock } = this.#options;
+    const { client, clock } = this.#options;
     if (this.#stateMachine !== STORE_NAME) return;
     if (this.feed.size === 0 || clock.now() - this.#storeReadAt < STORE_INTERVAL_MS) return;
     this.#storeReadAt = clock.now();
     const options = { timeoutMs: STORE_INTERVAL_MS };
     const [locks, queues] = await Promise.allSettled([
-      readLocks(new CoordinationCalls(calls), options),
-      readQueues(calls, options),
+      readLocks(client, options),
+      readQueues(client, options),
     ]);
     if (locks.status === "fulfilled") this.#locks = locks.value;
     if (queues.status === "fulfilled") this.#queues = queues.value;

@@ -1,8 +1,7 @@
 /** Lists the locks for the page. */
 
 import type { CallOptions } from "../client/options.ts";
-import type { CoordinationCalls } from "../kv/client/coordination-calls.ts";
-import type { LockEntry } from "../kv/protocol/locks.ts";
+import type { KvClient, KvListedLock } from "../kv/index.ts";
 import type { LockHolder, LockList, LockState } from "./state.ts";
 
 /** Maximum number of holders and waiting processes that are read at a time. */
@@ -11,33 +10,24 @@ const MAX_LOCKS = 100;
 /** Maximum number of processes that the page shows for a lock. */
 const MAX_SHOWN = 10;
 
-export async function readLocks(
-  calls: Pick<CoordinationCalls, "list">,
-  options: CallOptions,
-): Promise<LockList> {
-  const { time, entries } = await calls.list({ limit: MAX_ENTRIES }, options);
-  const byName = new Map<string, LockEntry[]>();
+export async function readLocks(client: KvClient, options: CallOptions): Promise<LockList> {
+  const entries = await client.listLocks({ ...options, limit: MAX_ENTRIES });
+  const byName = new Map<string, KvListedLock[]>();
   for (const entry of entries) {
     const requests = byName.get(entry.name);
     if (requests === undefined) byName.set(entry.name, [entry]);
     else requests.push(entry);
   }
-  const locks = [...byName].map(([name, requests]) => lockFrom(name, requests, time));
+  const locks = [...byName].map(([name, requests]) => lockFrom(name, requests));
   return {
-    locks: locks.toSorted((a, b) => (a.name < b.name ? -1 : 1)).slice(0, MAX_LOCKS),
+    locks: locks.slice(0, MAX_LOCKS),
     isPartial: entries.length === MAX_ENTRIES || locks.length > MAX_LOCKS,
   };
 }
 
-function lockFrom(name: string, requests: readonly LockEntry[], time: number): LockState {
-  const inOrder = requests.toSorted((a, b) => a.index - b.index);
-  const holders = inOrder.filter(({ token }) => token !== undefined);
-  const waiters = inOrder.filter(({ token }) => token === undefined);
-  const shown = (entries: readonly LockEntry[]): readonly LockHolder[] =>
-    entries.slice(0, MAX_SHOWN).map(({ host, process, since }) => ({
-      process: `${process}@${host}`,
-      durationMs: Math.max(0, time - since),
-    }));
+function lockFrom(name: string, requests: readonly KvListedLock[]): LockState {
+  const holders = requests.filter(({ token }) => token !== undefined);
+  const waiters = requests.filter(({ token }) => token === undefined);
   return {
     name,
     isShared: holders.some(({ mode }) => mode === "read"),
@@ -45,4 +35,10 @@ function lockFrom(name: string, requests: readonly LockEntry[], time: number): L
     waiters: shown(waiters),
     waiting: waiters.length,
   };
+}
+
+function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
+  return entries
+    .slice(0, MAX_SHOWN)
+    .map(({ host, process, durationMs }) => ({ process: `${process}@${host}`, durationMs }));
 }

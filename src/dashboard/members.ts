@@ -1,8 +1,8 @@
 /** Asks all members for their status, and combines the answers to one view of the cluster. */
 
-import type { RemoteStatus } from "../protocol/status.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import { STORE_NAME } from "../kv/protocol/commands.ts";
+import { STORE_NAME } from "../kv/index.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import type { Control, Member } from "./state.ts";
 import { RaftClient } from "../client/client.ts";
 import { linkToMember } from "../client/link-to-member.ts";

@@ -1,13 +1,10 @@
 /** Answers the requests of the page, except for its files and events. The page can send anything, so everything is checked. */
 
-import type { Calls } from "../client/calls.ts";
 import { isRaftError, messageOf } from "../errors.ts";
-import type { KvClient } from "../kv/client/client.ts";
+import type { Expectation, KvClient, KvValue } from "../kv/index.ts";
+import { readJobs } from "./queues.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
 import type { KeyChange, KeyPage, Playground, ShownKey } from "./state.ts";
-import { readJobs } from "./queues.ts";
-import type { Expectation } from "../kv/protocol/keys.ts";
-import type { KvValue } from "../kv/protocol/values.ts";
 
 /** The HTTP status and the JSON of an answer. An answer to a refused request has the property `problem`. */
 export interface PageAnswer {
@@ -16,7 +13,6 @@ export interface PageAnswer {
 }
 
 export interface PageRequests {
-  readonly calls: Calls;
   readonly client: KvClient;
   readonly allowsChanges: boolean;
   readonly playground: Playground | undefined;
@@ -24,7 +20,7 @@ export interface PageRequests {
 
 /** Answers a request that reads. Returns `undefined` if the path is unknown. */
 export function answerGet(
-  { calls, client }: PageRequests,
+  { client }: PageRequests,
   path: string,
   query: URLSearchParams,
 ): Promise<PageAnswer> | undefined {
@@ -35,7 +31,7 @@ export function answerGet(
     case "key":
       return answer(async () => (await readKey(client, field("key"))) ?? null);
     case "jobs":
-      return answer(() => readJobs(calls, field("queue")));
+      return answer(() => readJobs(client, field("queue")));
     default:
       return undefined;
   }

@@ -12,8 +12,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { extname } from "node:path";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
-import { KvClient } from "../kv/client/client.ts";
-import { storeCalls } from "../kv/client/calls.ts";
+import { KvClient } from "../kv/index.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { connectionLimits } from "../transport/tcp-limits.ts";
 import type { TlsOptions } from "../transport/tls.ts";
@@ -97,10 +96,9 @@ export class Dashboard {
     const { allowsChanges, endpoints, playground, tls } = options;
     const link = (): TcpClientLink => new TcpClientLink({ tls });
     this.#server = server;
-    const calls = storeCalls({ endpoints, link: link(), timeoutMs: TIMEOUT_MS });
     const client = KvClient.connect({ endpoints, link: link(), timeoutMs: TIMEOUT_MS });
-    this.#collector = new Collector({ ...options, calls, link, clock: systemClock });
-    this.#requests = { calls, client, allowsChanges, playground };
+    this.#collector = new Collector({ ...options, client, link, clock: systemClock });
+    this.#requests = { client, allowsChanges, playground };
     server.on("connection", (socket: Socket) => this.#strangers.enter(socket));
     server.on("request", (request, response) => {
       this.#serve(request, response).catch(() => response.destroy());
@@ -116,8 +114,7 @@ export class Dashboard {
   async close(): Promise<void> {
     this.#server.close();
     this.#server.closeAllConnections();
-    const { calls, client } = this.#requests;
-    await Promise.all([this.#collector.close(), calls.close(), client.close()]);
+    await Promise.all([this.#collector.close(), this.#requests.client.close()]);
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {

@@ -22,6 +22,8 @@ export type {
 } from "../interfaces/members.ts";
 
 export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH } from "./protocol/values.ts";
+export { MAX_KEY_TTL_MS } from "./protocol/keys.ts";
+export { MAX_DEAD_LETTERS } from "./protocol/jobs.ts";
 export { MAX_TRANSACTION_ITEMS } from "./protocol/transactions.ts";
 export type { TransactionClient } from "./client/transactions.ts";
 export type { KvValue } from "./protocol/values.ts";
@@ -44,11 +46,11 @@ export type {
   KvPublish,
   MessageOptions,
 } from "./client/jobs/operations.ts";
-export type { KvDeletedDeadLetters } from "./client/jobs/lists.ts";
 export type { JobPriority } from "./protocol/job-operations.ts";
 export type {
   EnqueueOptions,
   KvDeadLetter,
+  KvDeletedDeadLetters,
   KvEnqueued,
   KvQueue,
   KvQueueStatus,
@@ -73,5 +75,15 @@ export type { KvLock, LockOptions, SemaphoreOptions } from "./client/locks.ts";
 export type { KvRegistration, RegisterOptions } from "./client/registry.ts";
 export type { KvService, PickOptions, ServiceInstance } from "./client/registry.ts";
 
+export type {
+  KvListedJob,
+  KvListedLock,
+  KvListedSchedule,
+  ListLocksOptions,
+  ListOptions,
+} from "./client/lists.ts";
+export type { QueueStatus as KvListedQueue } from "./protocol/jobs.ts";
+
+export { inspectCommand, STORE_NAME } from "./protocol/commands.ts";
 export { kvStore } from "./store.ts";
 export type { KvStore, KvStoreOptions } from "./store.ts";

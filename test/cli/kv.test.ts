@@ -5,12 +5,12 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import type { Calls } from "../../src/client/calls.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { CoordinationCalls } from "../../src/kv/client/coordination-calls.ts";
-import { saga } from "../../src/kv/client/jobs/saga.ts";
-import type { LockMode } from "../../src/kv/protocol/locks.ts";
+import { Calls } from "../../src/client/calls.ts";
 import { storeCalls } from "../../src/kv/client/calls.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import { saga } from "../../src/kv/client/jobs/saga.ts";
+import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import type { LockMode } from "../../src/kv/protocol/locks.ts";
 import {
   clusterArguments,
   endpointsFrom,
@@ -148,7 +148,7 @@ function locks(...args: readonly string[]): ReturnType<typeof quorate> {
 describe("quorate locks", () => {
   let calls: Calls;
   beforeAll(() => {
-    calls = storeCalls(endpoints.split(","));
+    calls = new Calls(endpoints, {}, STORE_NAME);
   });
   afterAll(() => calls.close());
 
@@ -158,10 +158,12 @@ describe("quorate locks", () => {
     name: string,
     mode: LockMode,
   ): Promise<{ readonly lease: number; readonly token: number | undefined }> {
-    const client = new CoordinationCalls(calls);
-    const lease = await client.grant({ ttlMs: 60_000, host: "host", process });
-    const lock = { name, lease, request: 1, mode, permits: undefined, wait: true };
-    const state = await client.acquire(lock);
+    const store = storeCalls(calls);
+    const holder = { ttlMs: 60_000, host: "host", process, wallTime: 0 };
+    const { index: lease } = await store.call({ type: "grant-lease", ...holder });
+    const { state } = (
+      await store.call({ type: "acquire", name, lease, request: 1, mode, wait: true })
+    ).result;
     return { lease, token: state.status === "granted" ? state.token : undefined };
   }
 
@@ -201,7 +203,12 @@ describe("quorate locks", () => {
       stderr: "",
     });
     expect((await locks("reports")).stdout).toMatch(/^reports +write +held .* 22@host$/m);
-    expect(await new CoordinationCalls(calls).renew(lease, 1)).toBe(false);
+    const { result } = await storeCalls(calls).call({
+      type: "renew-lease",
+      lease,
+      lowestRequest: 1,
+    });
+    expect(result.status).toBe("lost");
   });
 
   test("a shared lock is only released if its holder is named", async () => {

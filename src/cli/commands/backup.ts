@@ -5,7 +5,7 @@ import { receiveBackup } from "../../client/backup-receiver.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { CapturedState } from "../../interfaces/state-machine.ts";
-import { STORE_NAME } from "../../kv/protocol/commands.ts";
+import { STORE_NAME } from "../../kv/index.ts";
 import { foundFrom } from "../../node/members/recovery.ts";
 import { fileStorage } from "../../storage/file-storage.ts";
 import { TcpClientLink } from "../../transport/tcp-client.ts";

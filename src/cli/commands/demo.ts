@@ -8,11 +8,11 @@ import { styleText } from "node:util";
 import type { Command } from "commander";
 import { RaftError } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
+import { KvClient } from "../../kv/index.ts";
 import { integerOption } from "../arguments.ts";
 import { Exit } from "../failures.ts";
 import { LocalCluster } from "../local-cluster/cluster.ts";
 import { abortOn, print } from "../terminal.ts";
-import { KvClient } from "../../kv/client/client.ts";
 
 /** Maximum duration of each step. Steps take about a second, but a busy machine needs longer. */
 const PATIENCE_MS = 30_000;

@@ -1,17 +1,9 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
 
 import type { Command } from "commander";
-import type { Calls } from "../../client/calls.ts";
-import type { KvCommand, KvResult } from "../../kv/protocol/commands.ts";
-import {
-  deleteDeadLetters,
-  listDeadLetters,
-  listJobs,
-  listQueues,
-} from "../../kv/client/jobs/lists.ts";
-import { MAX_DEAD_LETTERS } from "../../kv/machine/jobs/pace.ts";
-import type { JobList, JobStatus, QueueStatus } from "../../kv/protocol/jobs.ts";
-import { proposeCommand, storeCalls } from "../../kv/client/calls.ts";
+import { isRaftError } from "../../errors.ts";
+import { KvClient, MAX_DEAD_LETTERS } from "../../kv/index.ts";
+import type { KvListedJob, KvListedQueue } from "../../kv/index.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -31,50 +23,54 @@ export function jobs(command: Command): void {
     .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues.
 
 The exit code is 1 if the queue does not exist, or has no job or dead letter with this ID.`);
-  const run = (queue: string, work: (calls: Calls) => Promise<Output>): Promise<void> =>
-    call(parent.opts(), storeCalls, async (calls) => {
-      const { isEmpty = false, ...output } = await work(calls);
-      const problem = (isEmpty ? await absenceOf(calls, queue) : undefined) ?? output.problem;
-      // The JSON does not show whether the queue or only the job is missing.
-      if (parent.opts().json && problem !== undefined) process.stderr.write(`${problem}\n`);
-      return { ...output, problem };
-    });
+  const run = (queue: string, work: (client: KvClient) => Promise<Output>): Promise<void> =>
+    call(
+      parent.opts(),
+      (options) => KvClient.connect(options),
+      async (client) => {
+        const { isEmpty = false, ...output } = await work(client);
+        const problem = (isEmpty ? await absenceOf(client, queue) : undefined) ?? output.problem;
+        // The JSON does not show whether the queue or only the job is missing.
+        if (parent.opts().json && problem !== undefined) process.stderr.write(`${problem}\n`);
+        return { ...output, problem };
+      },
+    );
   parent
     .command("list [QUEUE]")
     .description(
       "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed or running",
     )
-    .action((queue = "") => run(queue, (calls) => list(calls, queue)));
+    .action((queue = "") => run(queue, (client) => list(client, queue)));
   parent
     .command("dead <QUEUE>")
     .description("list the dead letters of a queue: jobs that have failed for the last time")
-    .action((queue) => run(queue, (calls) => dead(calls, queue)));
+    .action((queue) => run(queue, (client) => dead(client, queue)));
   parent
     .command("redrive <QUEUE> [ID]")
     .description("run all dead letters again, or the one with this id")
-    .action((queue, id) => run(queue, (calls) => redrive(calls, queue, id)));
+    .action((queue, id) => run(queue, (client) => redrive(client, queue, id)));
   parent
     .command("delete <QUEUE> <ID>")
     .description("delete a job or a dead letter; if the job is running, its result has no effect")
-    .action((queue, id) => run(queue, (calls) => remove(calls, queue, id)));
+    .action((queue, id) => run(queue, (client) => remove(client, queue, id)));
   parent
     .command("delete-dead <QUEUE>")
     .description("delete all dead letters, except those of sagas with steps that were not undone")
     .option("--sagas", "delete these, too")
-    .action((queue, { sagas = false }) => run(queue, (calls) => removeDead(calls, queue, sagas)));
+    .action((queue, { sagas = false }) => run(queue, (client) => removeDead(client, queue, sagas)));
   parent
     .command("pause <QUEUE>")
     .description('start no more jobs until "quorate jobs resume QUEUE"')
-    .action((queue) => run(queue, (calls) => pause(calls, queue, true)));
+    .action((queue) => run(queue, (client) => pause(client, queue, true)));
   parent
     .command("resume <QUEUE>")
     .description("start jobs again")
-    .action((queue) => run(queue, (calls) => pause(calls, queue, false)));
+    .action((queue) => run(queue, (client) => pause(client, queue, false)));
 }
 
-async function list(calls: Calls, queue: string): Promise<Output> {
-  if (queue !== "") return outputOfJobs(queue, await listJobs(calls, queue));
-  const queues = await listQueues(calls);
+async function list(client: KvClient, queue: string): Promise<Output> {
+  if (queue !== "") return outputOfJobs(queue, await client.listJobs(queue));
+  const queues = await client.listQueues();
   const rows = queues.map((each) => {
     const { name, waiting, delayed, running, dead: deadLetters, finished, undone } = each;
     const counts = [waiting, delayed, running, deadLetters, finished, undone].map(String);
@@ -100,25 +96,25 @@ const QUEUE_HEADINGS = [
 ];
 
 /** Says why no job starts, or that jobs can start. */
-function stateOf({ isPaused, dead: deadLetters, running, freeWorkers }: QueueStatus): string {
+function stateOf({ isPaused, dead: deadLetters, running, freeWorkers }: KvListedQueue): string {
   if (isPaused) return "paused";
   if (deadLetters >= MAX_DEAD_LETTERS) return "too many dead letters";
   return running === 0 && freeWorkers === 0 ? "no workers" : "active";
 }
 
-function outputOfJobs(queue: string, { time, jobs: all }: JobList): Output {
+function outputOfJobs(queue: string, all: readonly KvListedJob[]): Output {
   const rows = all.map((job) => {
     const { id, attempt, key, host, process } = job;
     const owner = process === undefined ? "-" : `${process}@${host}`;
-    return [id, momentOf(job, time), String(attempt), owner, key ?? "-"];
+    return [id, momentOf(job), String(attempt), owner, key ?? "-"];
   });
   const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed or running.`;
-  const json = all.map(({ time: since, at, key, host, process, ...job }) => ({
+  const json = all.map(({ key, durationMs, dueInMs, at, host, process, ...job }) => ({
     ...job,
     key: key ?? null,
-    durationMs: job.state === "delayed" ? null : Math.max(0, time - since),
-    dueInMs: job.state === "delayed" && at === undefined ? Math.max(0, since - time) : null,
-    at: at === undefined ? null : new Date(at).toISOString(),
+    durationMs: durationMs ?? null,
+    dueInMs: dueInMs ?? null,
+    at: at ?? null,
     host: host ?? null,
     process: process ?? null,
   }));
@@ -128,34 +124,27 @@ function outputOfJobs(queue: string, { time, jobs: all }: JobList): Output {
 
 const JOB_HEADINGS = ["JOB", "STATE", "ATTEMPTS", "PROCESS", "KEY"];
 
-/** `now` is the cluster time in milliseconds. */
-function momentOf({ state, time, at }: JobStatus, now: number): string {
-  if (at !== undefined) return `due at ${new Date(at).toISOString()}`;
-  if (state === "delayed") return `due in ${durationOf(Math.max(0, time - now))}`;
-  return `${state} for ${durationOf(Math.max(0, now - time))}`;
+function momentOf({ state, durationMs, dueInMs = 0, at }: KvListedJob): string {
+  if (durationMs !== undefined) return `${state} for ${durationOf(durationMs)}`;
+  return at === undefined ? `due in ${durationOf(dueInMs)}` : `due at ${at.toISOString()}`;
 }
 
-async function dead(calls: Calls, queue: string): Promise<Output> {
-  const letters = await listDeadLetters(calls, queue);
-  const rows = letters.map(({ id, attempt, diedAt, reason }) => [
+async function dead(client: KvClient, queue: string): Promise<Output> {
+  const letters = await client.listDeadLetters(queue);
+  const rows = letters.map(({ id, attempts, diedAt, reason }) => [
     id,
-    String(attempt),
-    new Date(diedAt).toISOString(),
+    String(attempts),
+    diedAt.toISOString(),
     reason.replaceAll(/\s+/g, " "),
   ]);
   const none = `The queue ${JSON.stringify(queue)} has no dead letters.`;
-  const json = letters.map(({ id, data, reason, attempt: attempts, diedAt }) => {
-    const died = new Date(diedAt).toISOString();
-    return { id, data: JSON.parse(data) as unknown, reason, attempts, diedAt: died };
-  });
   const headings = ["JOB", "ATTEMPTS", "DIED AT", "REASON"];
   const isEmpty = rows.length === 0;
-  return { text: isEmpty ? none : tableWithHeadings(headings, rows), json, isEmpty };
+  return { text: isEmpty ? none : tableWithHeadings(headings, rows), json: letters, isEmpty };
 }
 
-async function redrive(calls: Calls, queue: string, id: string | undefined): Promise<Output> {
-  const result = await propose(calls, { type: "redrive", queue, id });
-  const count = result.status === "redriven" ? result.count : 0;
+async function redrive(client: KvClient, queue: string, id: string | undefined): Promise<Output> {
+  const count = await client.queue(queue).redrive({ id });
   const text = `The queue ${JSON.stringify(queue)} runs ${lettersOf(count)} again.`;
   const json = { redriven: count };
   const isEmpty = count === 0;
@@ -165,16 +154,15 @@ async function redrive(calls: Calls, queue: string, id: string | undefined): Pro
   return { problem: missing, json, isEmpty };
 }
 
-async function remove(calls: Calls, queue: string, id: string): Promise<Output> {
-  const { status } = await propose(calls, { type: "delete-job", queue, id });
-  const isMissing = status === "not-found";
+async function remove(client: KvClient, queue: string, id: string): Promise<Output> {
+  const isMissing = !(await client.queue(queue).delete(id));
   const job = `the job ${JSON.stringify(id)}`;
   const problem = isMissing ? `${job} does not exist` : undefined;
   return { text: `Deleted ${job}.`, problem, json: { deleted: !isMissing }, isEmpty: isMissing };
 }
 
-async function removeDead(calls: Calls, queue: string, sagas: boolean): Promise<Output> {
-  const { deleted, kept } = await deleteDeadLetters(calls, queue, sagas);
+async function removeDead(client: KvClient, queue: string, sagas: boolean): Promise<Output> {
+  const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ sagas });
   const text = `Deleted ${lettersOf(deleted)} of the queue ${JSON.stringify(queue)}.`;
   const reason = `Not deleted: ${lettersOf(kept)} of sagas, because some of their steps were not undone.`;
   const advice = "Undo them with redrive, or add --sagas to delete them anyway.";
@@ -190,26 +178,28 @@ function lettersOf(count: number): string {
   return count === 1 ? "1 dead letter" : `${count} dead letters`;
 }
 
-async function pause(calls: Calls, queue: string, isPaused: boolean): Promise<Output> {
-  const { status } = await propose(calls, { type: "pause-queue", queue, isPaused });
+async function pause(client: KvClient, queue: string, isPaused: boolean): Promise<Output> {
+  try {
+    await (isPaused ? client.queue(queue).pause() : client.queue(queue).resume());
+  } catch (error) {
+    // The queue does not exist.
+    if (isRaftError(error, "RAFT_INVALID_COMMAND"))
+      return { json: { isPaused: false }, isEmpty: true };
+    throw error;
+  }
   const name = `The queue ${JSON.stringify(queue)}`;
   const text = isPaused
     ? `${name} starts no more jobs. Those that are running continue.`
     : `${name} starts jobs again.`;
-  const isEmpty = status === "not-found";
-  return { text, json: { isPaused: isPaused && !isEmpty }, isEmpty };
+  return { text, json: { isPaused } };
 }
 
 /** If a queue does not exist, returns a text that says so and names those that exist. */
-async function absenceOf(calls: Calls, queue: string): Promise<string | undefined> {
-  const names = (await listQueues(calls)).map(({ name }) => name);
+async function absenceOf(client: KvClient, queue: string): Promise<string | undefined> {
+  const names = (await client.listQueues()).map(({ name }) => name);
   if (names.includes(queue)) return undefined;
   const known = names.slice(0, MAX_NAMES).join(", ");
   const all = names.length > MAX_NAMES ? `${known} and others` : known;
   const advice = names.length === 0 ? "no queue exists yet" : `the queues are ${all}`;
   return `there is no queue ${JSON.stringify(queue)}: ${advice}`;
-}
-
-function propose(calls: Calls, command: KvCommand): Promise<KvResult> {
-  return proposeCommand(calls, command, undefined, (result) => result);
 }

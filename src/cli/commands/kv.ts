@@ -1,13 +1,15 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
 import type { Command } from "commander";
-import type { KvValue } from "../../kv/protocol/values.ts";
-import { MAX_KEY_TTL_MS } from "../../kv/protocol/keys.ts";
-import type { Expectation } from "../../kv/protocol/keys.ts";
-import { KvClient } from "../../kv/client/client.ts";
-import type { KvWrite, PutOptions } from "../../kv/client/keys.ts";
-import type { VersionedValue } from "../../kv/protocol/results.ts";
-import type { KvEvent } from "../../kv/client/watch.ts";
+import { KvClient, MAX_KEY_TTL_MS } from "../../kv/index.ts";
+import type {
+  Expectation,
+  KvEvent,
+  KvValue,
+  KvWrite,
+  PutOptions,
+  VersionedValue,
+} from "../../kv/index.ts";
 import { asClient, integerOption } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";

@@ -1,29 +1,25 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
 import type { Command } from "commander";
-import { CoordinationCalls } from "../../kv/client/coordination-calls.ts";
-import type { LockEntry, LockList } from "../../kv/protocol/locks.ts";
-import { storeCalls } from "../../kv/client/calls.ts";
+import { KvClient } from "../../kv/index.ts";
+import type { KvListedLock } from "../../kv/index.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 
-/** Number of entries that are requested at a time. */
-const PAGE = 1000;
-
 export function locks(command: Command): void {
   const parent = asClient(command);
-  const run = (work: (calls: CoordinationCalls) => Promise<Answer>): Promise<void> =>
-    call(parent.opts(), storeCalls, (calls) => work(new CoordinationCalls(calls)));
+  const run = (work: (client: KvClient) => Promise<Answer>): Promise<void> =>
+    call(parent.opts(), (options) => KvClient.connect(options), work);
   parent
     .description(
       `Lists the processes that hold locks and those that wait for them, in order. Semaphores are listed, too, and
 elections as "_election/NAME".`,
     )
     .argument("[NAME]", "list only this lock")
-    .action((name) => run((calls) => list(calls, name)));
+    .action((name) => run((client) => list(client, name)));
   parent
     .command("release")
     .summary("take a lock away from its holder")
@@ -40,7 +36,7 @@ protects what it uses.`,
       "[PROCESS]",
       "the holder as it is listed, such as 4711@host; processes that share a lock have the same token",
     )
-    .action((name, token, owner) => run((calls) => release(calls, { name, token, owner })));
+    .action((name, token, owner) => run((client) => release(client, { name, token, owner })));
 }
 
 function tokenFrom(text: string): number {
@@ -48,16 +44,15 @@ function tokenFrom(text: string): number {
   throw new UsageError(`the token must be a whole number, got ${JSON.stringify(text)}`);
 }
 
-async function list(calls: CoordinationCalls, name: string | undefined): Promise<Answer> {
-  const { time, entries } = await entriesOf(calls, name);
-  const durationMs = ({ since }: LockEntry): number => Math.max(0, time - since);
-  const json = entries.map((entry) => ({ ...jsonOf(entry), durationMs: durationMs(entry) }));
+async function list(client: KvClient, name: string | undefined): Promise<Answer> {
+  const entries = await client.listLocks({ name });
+  const json = entries.map((entry) => ({ ...jsonOf(entry), durationMs: entry.durationMs }));
   const none =
     name === undefined ? "No lock is held." : `The lock ${JSON.stringify(name)} is free.`;
   const rows = entries.map((entry) => {
     const { token, mode } = entry;
     const state = token === undefined ? "waiting" : "held";
-    const duration = durationOf(durationMs(entry));
+    const duration = durationOf(entry.durationMs);
     return [entry.name, mode, `${state} for ${duration}`, String(token ?? "-"), processOf(entry)];
   });
   return { json, text: rows.length === 0 ? none : tableWithHeadings(HEADINGS, rows) };
@@ -76,8 +71,8 @@ interface Holder {
  * Ends the lease of the holder. If only its lock was released, the client of the holder would never notice, because a client trusts its
  * lease.
  */
-async function release(calls: CoordinationCalls, { name, token, owner }: Holder): Promise<Answer> {
-  const { entries } = await entriesOf(calls, name);
+async function release(client: KvClient, { name, token, owner }: Holder): Promise<Answer> {
+  const entries = await client.listLocks({ name });
   const held = entries.filter(
     (entry) => entry.token === token && (owner === undefined || processOf(entry) === owner),
   );
@@ -85,7 +80,9 @@ async function release(calls: CoordinationCalls, { name, token, owner }: Holder)
   const lock = `the lock ${JSON.stringify(name)} with the token ${token}`;
   if (first !== undefined && others.length > 0)
     throw new UsageError(`several processes hold ${lock}: add ${[first, ...others].join(" or ")}`);
-  await Promise.all([...new Set(held.map(({ lease }) => lease))].map((lease) => calls.end(lease)));
+  await Promise.all(
+    [...new Set(held.map(({ lease }) => lease))].map((lease) => client.revokeLease(lease)),
+  );
 
   const json = { released: held.map(jsonOf) };
   if (first !== undefined) return { json, text: `Took ${lock} away from ${first}.` };
@@ -93,27 +90,10 @@ async function release(calls: CoordinationCalls, { name, token, owner }: Holder)
   return { json, problem: `${subject} ${lock}` };
 }
 
-/** Returns holders and waiting processes by the name of the lock, and in the order of their requests, so the holders come first. */
-async function entriesOf(calls: CoordinationCalls, name: string | undefined): Promise<LockList> {
-  const entries: LockEntry[] = [];
-  for (;;) {
-    const last = entries.at(-1);
-    const after = last && { name: last.name, lease: last.lease, request: last.request };
-    const page = await calls.list({ name, after, limit: PAGE });
-    entries.push(...page.entries);
-    if (page.entries.length < PAGE) return { time: page.time, entries: entries.toSorted(inOrder) };
-  }
-}
-
-function inOrder(a: LockEntry, b: LockEntry): number {
-  if (a.name !== b.name) return a.name < b.name ? -1 : 1;
-  return a.index - b.index;
-}
-
-function processOf({ host, process }: LockEntry): string {
+function processOf({ host, process }: KvListedLock): string {
   return `${process}@${host}`;
 }
 
-function jsonOf({ name, mode, token, host, process }: LockEntry): object {
+function jsonOf({ name, mode, token, host, process }: KvListedLock): object {
   return { name, mode, token: token ?? null, host, process };
 }

@@ -1,22 +1,22 @@
 /** `quorate log`: shows the log of a stopped member, and checks it for damage. */
 
+import { isUtf8 } from "node:buffer";
 import { styleText } from "node:util";
 import type { Command } from "commander";
 import { nameOf } from "../../core/founding.ts";
+import { has, membersOf } from "../../core/membership.ts";
+import type { Configuration, Entry } from "../../core/types.ts";
 import type { RaftError } from "../../errors.ts";
+import { inspectCommand, STORE_NAME } from "../../kv/index.ts";
+import { decodeSessionCommand } from "../../protocol/session-command.ts";
 import { LogInspection } from "../../storage/log/inspection.ts";
 import type { Damage } from "../../storage/log/inspection.ts";
 import { readOnlyFolder } from "../../storage/log/read-only-folder.ts";
+import { isObject } from "../../util/check-options.ts";
 import { integerOption } from "../arguments.ts";
 import { assertNotHalfReplaced, hasData } from "../data-folder/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
 import { print, table } from "../terminal.ts";
-import { isUtf8 } from "node:buffer";
-import { decodeSessionCommand } from "../../protocol/session-command.ts";
-import { has, membersOf } from "../../core/membership.ts";
-import type { Configuration, Entry } from "../../core/types.ts";
-import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../kv/protocol/commands.ts";
-import { isObject } from "../../util/check-options.ts";
 
 interface LogFlags {
   readonly from?: number;
@@ -204,7 +204,7 @@ function describeCommand(
   if (session?.type === "close")
     return { type: "close-session", content: { session: session.sessionId } };
   const bytes = session?.payload ?? payload;
-  const command = isStore ? decodeCommand(bytes, FORMAT_VERSION) : undefined;
+  const command = isStore ? inspectCommand(bytes) : undefined;
   if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
   const { type, ...fields } = command;
   return { type, content: plain(fields) as DescribedEntry["content"] };

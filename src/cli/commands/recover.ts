@@ -5,7 +5,7 @@ import type { Command } from "commander";
 import { membersOf } from "../../core/membership.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
 import type { Storage } from "../../interfaces/storage.ts";
-import { STORE_NAME } from "../../kv/protocol/commands.ts";
+import { STORE_NAME } from "../../kv/index.ts";
 import { idOf } from "../../node/members/members.ts";
 import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../../node/members/recovery.ts";
 import type { Survivor } from "../../node/members/recovery.ts";

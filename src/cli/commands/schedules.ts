@@ -1,9 +1,7 @@
 /** `quorate schedules`: lists the schedules of jobs with their next occurrences. */
 
 import type { Command } from "commander";
-import type { Calls } from "../../client/calls.ts";
-import { listSchedules } from "../../kv/client/jobs/schedules.ts";
-import { storeCalls } from "../../kv/client/calls.ts";
+import { KvClient } from "../../kv/index.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -17,11 +15,11 @@ export function schedules(command: Command): void {
       `Lists all schedules with their last and their next occurrence. The times are in UTC. An occurrence is the last
 one if it has added a job to the queue.`,
     )
-    .action((flags) => call(flags, storeCalls, list));
+    .action((flags) => call(flags, (options) => KvClient.connect(options), list));
 }
 
-async function list(calls: Calls): Promise<Answer> {
-  const json = (await listSchedules(calls)).map(({ last, next, ...schedule }) => ({
+async function list(client: KvClient): Promise<Answer> {
+  const json = (await client.listSchedules()).map(({ last, next, ...schedule }) => ({
     ...schedule,
     last: textOf(last),
     next: textOf(next),
@@ -34,6 +32,6 @@ async function list(calls: Calls): Promise<Answer> {
 }
 
 /** Returns a time such as "2030-01-01T00:00Z". Occurrences are whole minutes. */
-function textOf(moment: number | undefined): string | null {
-  return moment === undefined ? null : `${new Date(moment).toISOString().slice(0, 16)}Z`;
+function textOf(moment: Date | undefined): string | null {
+  return moment === undefined ? null : `${moment.toISOString().slice(0, 16)}Z`;
 }

@@ -7,8 +7,8 @@ import { styleText } from "node:util";
 import type { Command } from "commander";
 import { Dashboard } from "../../dashboard/server.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
+import { KvClient } from "../../kv/index.ts";
 import { onAbort } from "../../util/abort.ts";
-import { KvClient } from "../../kv/client/client.ts";
 import {
   DEFAULT_BASE_PORT,
   DEFAULT_ENDPOINTS,

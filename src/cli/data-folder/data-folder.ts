@@ -16,10 +16,10 @@ import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../../errors.ts";
-import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../util/folders.ts";
-import { kvStore } from "../../kv/store.ts";
-import type { KvStore } from "../../kv/store.ts";
+import { kvStore } from "../../kv/index.ts";
+import type { KvStore } from "../../kv/index.ts";
 import { levelTables } from "../../tables/level.ts";
+import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../util/folders.ts";
 
 /**
  * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong

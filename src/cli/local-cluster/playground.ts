@@ -1,10 +1,10 @@
 /** Lets the page of `quorate start` kill, pause, cut off and restart the members. */
 
-import type { Control, CounterState, MemberAction, Playground } from "../../dashboard/state.ts";
-import type { LocalCluster } from "./cluster.ts";
 import { setTimeout as delay } from "node:timers/promises";
+import type { Control, CounterState, MemberAction, Playground } from "../../dashboard/state.ts";
 import { systemClock } from "../../interfaces/clock.ts";
-import { KvClient } from "../../kv/client/client.ts";
+import { KvClient } from "../../kv/index.ts";
+import type { LocalCluster } from "./cluster.ts";
 
 /** The actions that are possible in each state, and the state after them. */
 const NEXT: Readonly<Record<Control, Partial<Record<MemberAction, Control>>>> = {

@@ -1,80 +1,94 @@
 /** Sends the commands and queries of a client to the store. */
 
-import { Calls } from "../../client/calls.ts";
-import type { CallOptions, ConnectOptions, ReadCallOptions } from "../../client/options.ts";
+import type { Calls } from "../../client/calls.ts";
+import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
-import type { Answered } from "../../interfaces/results.ts";
+import type { Answered, Applied } from "../../interfaces/results.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
-import { encodeCommand, STORE_NAME } from "../protocol/commands.ts";
+import { encodeCommand } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { detached } from "../protocol/plain.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { pause } from "./call-limit.ts";
 
+/**
+ * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
+ * after their signal has aborted. They reject like those of a `KvClient`.
+ */
+export interface StoreCalls {
+  /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
+  readonly timeline: string;
+  /** Whether any member has ever answered. */
+  readonly hasAnswered: boolean;
+  /** Sends a command. `rules` are those of the options. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command. */
+  call<Command extends KvCommand>(
+    command: Command,
+    options?: CallOptions,
+    rules?: Rules,
+  ): Promise<Applied<ResultOf<Command["type"]>>>;
+  /** Sends a query. */
+  ask<Query extends MachineQuery>(
+    query: Query,
+    options?: ReadCallOptions,
+  ): Promise<Answered<AnswerTo<Query>>>;
+  /** Sends a query that waits for a change. It has no time limit by default, and rejects with `RAFT_LOST` unless the cluster has this `timeline`. */
+  wait<Query extends MachineQuery>(
+    query: Query,
+    options: ReadCallOptions,
+    timeline: string | undefined,
+  ): Promise<Answered<AnswerTo<Query>>>;
+}
+
 /** Maximum time in milliseconds for which a command is repeated because the members do not know it. */
 const MAX_REPEATING_MS = 2000;
 const REPEAT_AFTER_MS = 50;
 
-/** Returns calls that refuse the members of other state machines. Takes the arguments of `Calls`. */
-export function storeCalls(options: ConnectOptions, moreRules: Rules = {}): Calls {
-  return new Calls(options, moreRules, STORE_NAME);
+export function storeCalls(calls: Calls): StoreCalls {
+  return {
+    get timeline() {
+      return calls.timeline;
+    },
+    get hasAnswered() {
+      return calls.hasAnswered;
+    },
+    call: (command, options, rules) => orReject(() => propose(calls, command, options, rules)),
+    ask: (query, options) =>
+      orReject(() => calls.read(machineQueryFrom(query), answered<never>, options)),
+    wait: (query, options, timeline) =>
+      orReject(() => calls.poll(machineQueryFrom(query), answered<never>, options, timeline)),
+  };
 }
 
-/**
- * Sends a command and converts its result. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command, even after a while:
- * a new cluster raises its format version shortly after it has elected its first leader.
- */
-export function proposeCommand<Command extends KvCommand, Value>(
+/** Repeats an unknown command for a while, because a new cluster raises its format version only after its first election. */
+function propose<Result>(
   calls: Calls,
-  command: Command,
+  command: KvCommand,
   options: CallOptions | undefined,
-  valueOf: (result: ResultOf<Command["type"]>, index: LogIndex) => Value | Promise<Value>,
-  rules?: Rules,
-): Promise<Value> {
-  return orReject(() => {
-    const { clock } = calls.settings;
-    const bytes = encodeCommand(command);
-    const conditions = {
-      // In another timeline, the same id can belong to the lease of another client.
-      timeline: refersToLease(command) ? calls.timeline : "",
-      // The lease could otherwise end because the client has many other calls.
-      isUrgent: command.type === "renew-lease",
-    };
-    let deadline: number | undefined;
-    const accept = (index: LogIndex, value: unknown): Value | Promise<Value> => {
-      const result = detached(value as KvResult);
-      if (result.status !== "invalid-command")
-        return valueOf(result as ResultOf<Command["type"]>, index);
-      deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
-      if (clock.now() >= deadline) return Promise.reject(refusalError(result.status));
-      return pause(clock, REPEAT_AFTER_MS, options?.signal).then(propose);
-    };
-    const propose = (): Promise<Value> => calls.propose(bytes, accept, options, rules, conditions);
-    return propose();
-  });
-}
-
-/** Sends a query. Resolves with its answer, and the log index of the state. */
-export async function ask<Query extends MachineQuery>(
-  calls: Calls,
-  query: Query,
-  options?: ReadCallOptions,
-): Promise<Answered<AnswerTo<Query>>> {
-  return calls.read(machineQueryFrom(query), answered<AnswerTo<Query>>, options);
-}
-
-/** Like `ask`, for a query whose answer can wait for a change; see `Calls.poll`. */
-export async function poll<Query extends MachineQuery>(
-  calls: Calls,
-  query: Query,
-  options: ReadCallOptions,
-  timeline?: string,
-): Promise<Answered<AnswerTo<Query>>> {
-  return calls.poll(machineQueryFrom(query), answered<AnswerTo<Query>>, options, timeline);
+  rules: Rules | undefined,
+): Promise<Applied<Result>> {
+  const { clock } = calls.settings;
+  const bytes = encodeCommand(command);
+  const conditions = {
+    // In another timeline, the same id can belong to the lease of another client.
+    timeline: refersToLease(command) ? calls.timeline : "",
+    // The lease could otherwise end because the client has many other calls.
+    isUrgent: command.type === "renew-lease",
+  };
+  let deadline: number | undefined;
+  const accept = (index: LogIndex, value: unknown): Applied<Result> | Promise<Applied<Result>> => {
+    const { status } = value as KvResult;
+    if (status !== "invalid-command") return { index, result: detached(value as Result) };
+    deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
+    if (clock.now() >= deadline) return Promise.reject(refusalError(status));
+    return pause(clock, REPEAT_AFTER_MS, options?.signal).then(send);
+  };
+  const send = (): Promise<Applied<Result>> =>
+    calls.propose(bytes, accept, options, rules, conditions);
+  return send();
 }
 
 function answered<Answer>(index: LogIndex, value: unknown): Answered<Answer> {

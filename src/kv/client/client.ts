@@ -3,30 +3,33 @@
 import { Calls } from "../../client/calls.ts";
 import { RaftClient } from "../../client/client.ts";
 import type { CallOptions, ClientOptions, ReadCallOptions } from "../../client/options.ts";
-import type { RemoteStatus } from "../../protocol/status.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
+import type { RemoteStatus } from "../../protocol/status.ts";
 import { throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
-import { orReject } from "../../util/promises.ts";
+import { STORE_NAME } from "../protocol/commands.ts";
+import type { QueueStatus } from "../protocol/jobs.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
-import type { TransactionCommand } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
-import { ask, proposeCommand, storeCalls } from "./calls.ts";
-import { CoordinationCalls } from "./coordination-calls.ts";
+import { storeCalls } from "./calls.ts";
+import type { StoreCalls } from "./calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { JobIds } from "./jobs/operations.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
+import type { KvDeadLetter } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
   changeFrom,
   numberIn,
   putRules,
+  readKey,
   transactionCommand,
   writeFrom,
   writeRules,
@@ -43,6 +46,14 @@ import type {
 } from "./keys.ts";
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
 import type { GrantLeaseOptions, KvLease } from "./leases.ts";
+import { listDeadLetters, listJobs, listLocks, listQueues, listSchedules } from "./lists.ts";
+import type {
+  KvListedJob,
+  KvListedLock,
+  KvListedSchedule,
+  ListLocksOptions,
+  ListOptions,
+} from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
@@ -79,6 +90,7 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
  */
 export class KvClient implements AsyncDisposable {
   readonly #calls: Calls;
+  readonly #store: StoreCalls;
   readonly #client: RaftClient;
   readonly #leases: ClientLeases;
   readonly #ids: JobIds;
@@ -86,10 +98,10 @@ export class KvClient implements AsyncDisposable {
 
   /** Creates a client, like `RaftClient.connect`. Throws `RAFT_INVALID_OPTION`. */
   static connect(options: string | readonly string[] | KvClientOptions): KvClient {
-    const calls = storeCalls(options, { leaseTtlMs: leaseTtlRule });
+    const calls = new Calls(options, { leaseTtlMs: leaseTtlRule }, STORE_NAME);
     const { leaseTtlMs = DEFAULT_TTL_MS } = options as Partial<KvClientOptions>;
     const settings = { ...calls.settings, leaseTtlMs };
-    return new KvClient(calls, new ClientLeases(new CoordinationCalls(calls), settings));
+    return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
   }
 
   /** Use `connect` instead. */
@@ -98,16 +110,16 @@ export class KvClient implements AsyncDisposable {
     if (!(calls instanceof Calls))
       throwIfInvalid(["use KvClient.connect(...) instead of new KvClient(...)"]);
     this.#calls = calls;
+    this.#store = leases.calls;
     this.#ids = new JobIds(calls.settings);
     this.#client = new RaftClient(calls);
     this.#leases = leases;
-    this.#locks = new LockRequests(new CoordinationCalls(calls), leases);
+    this.#locks = new LockRequests(leases);
   }
 
   /** Returns the value of a key. */
-  async get(key: string, options?: ReadCallOptions): Promise<KvRead> {
-    const { index, answer } = await ask(this.#calls, { type: "get", key }, options);
-    return { index, value: answer.found?.value, modifiedIndex: answer.found?.index };
+  get(key: string, options?: ReadCallOptions): Promise<KvRead> {
+    return readKey(this.#store, key, options);
   }
 
   /**
@@ -115,7 +127,7 @@ export class KvClient implements AsyncDisposable {
    * moment.
    */
   async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange> {
-    const { index, answer } = await ask(this.#calls, rangeQuery(range), options);
+    const { index, answer } = await this.#store.ask(rangeQuery(range), options);
     return { index, entries: answer.entries, more: answer.more };
   }
 
@@ -205,19 +217,17 @@ export class KvClient implements AsyncDisposable {
     run: (tx: TransactionClient) => Value | Promise<Value>,
     options?: CallOptions,
   ): Promise<Value>;
-  transaction(
+  async transaction(
     transaction: Transaction | ((tx: TransactionClient) => unknown),
     options?: CallOptions,
   ): Promise<unknown> {
-    const { settings } = this.#calls;
-    const commit = (command: TransactionCommand, rest?: CallOptions): Promise<KvTransaction> =>
-      proposeCommand(this.#calls, command, rest, (result, index) => ({ index, ...result }));
-    if (typeof transaction === "function") {
-      const get: KvClient["get"] = (key, rest) => this.get(key, rest);
-      const store = { get, commit, ids: this.#ids, timeline: () => this.#calls.timeline };
-      return runTransaction(store, transaction, settings, options);
-    }
-    return orReject(() => commit(transactionCommand(transaction, this.#ids), options));
+    if (typeof transaction === "function")
+      return runTransaction(this.#store, this.#ids, transaction, this.#calls.settings, options);
+    const { index, result } = await this.#store.call(
+      transactionCommand(transaction, this.#ids),
+      options,
+    );
+    return { index, ...result };
   }
 
   /**
@@ -291,7 +301,13 @@ export class KvClient implements AsyncDisposable {
    * ```
    */
   election(name: string, options: ElectionOptions = {}): KvElection {
-    return new KvElection(this.#locks, this.#leases, this, name, options);
+    return new KvElection(
+      this.#locks,
+      this.#leases,
+      (selection) => this.watch(selection),
+      name,
+      options,
+    );
   }
 
   /**
@@ -299,7 +315,7 @@ export class KvClient implements AsyncDisposable {
    * registers it again. Resolves when the instance is registered. Rejects like a write.
    */
   register(service: string, options: RegisterOptions): Promise<KvRegistration> {
-    return register(this.#leases, this, service, options);
+    return register(this.#leases, service, options);
   }
 
   /** Resolves with the instances of a service, which follow the registry like a `cache`. */
@@ -318,12 +334,12 @@ export class KvClient implements AsyncDisposable {
    * ```
    */
   queue<Data = unknown>(name: string): KvQueue<Data> {
-    return new KvQueue(this.#calls, this.#leases, this.#ids, name);
+    return new KvQueue(this.#leases, this.#ids, name);
   }
 
   /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
   topic<Data = unknown>(name: string): KvTopic<Data> {
-    return new KvTopic(this.#calls, this.#ids, name);
+    return new KvTopic(this.#store, this.#ids, name);
   }
 
   /**
@@ -339,12 +355,49 @@ export class KvClient implements AsyncDisposable {
    * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
    */
   schedule(name: string, options: ScheduleOptions): Promise<void> {
-    return setSchedule(this.#calls, name, options);
+    return setSchedule(this.#store, name, options);
   }
 
   /** Deletes a schedule. The jobs that it has added remain. */
   unschedule(name: string, options?: CallOptions): Promise<void> {
-    return deleteSchedule(this.#calls, name, options);
+    return deleteSchedule(this.#store, name, options);
+  }
+
+  /** Returns the queues with their settings and the numbers of their jobs, in order of their names. */
+  listQueues(options: ListOptions = {}): Promise<readonly QueueStatus[]> {
+    return listQueues(this.#store, options);
+  }
+
+  /** Returns the jobs of a queue that are waiting, delayed or running, in order of their ids. */
+  listJobs(queue: string, options: ListOptions = {}): Promise<readonly KvListedJob[]> {
+    return listJobs(this.#store, queue, options);
+  }
+
+  /** Returns the dead letters that a queue has now, the oldest first. */
+  listDeadLetters(queue: string, options: ListOptions = {}): Promise<readonly KvDeadLetter[]> {
+    return listDeadLetters(this.#store, queue, options);
+  }
+
+  /** Returns the schedules in order of their names. */
+  listSchedules(options: ListOptions = {}): Promise<readonly KvListedSchedule[]> {
+    return listSchedules(this.#store, options);
+  }
+
+  /**
+   * Returns the requests that hold a lock or wait for one, in order of the names of the locks and then of their arrival. Semaphores are
+   * listed, too, and elections as `_election/NAME`. If `limit` is reached, any requests for the last lock can be missing.
+   */
+  listLocks(options: ListLocksOptions = {}): Promise<readonly KvListedLock[]> {
+    return listLocks(this.#store, options);
+  }
+
+  /**
+   * Ends the lease with this id, for example the `lease` of a holder in `listLocks`. Its keys are deleted, and its client loses all locks,
+   * elections, registrations and jobs that belong to it. That client notices this only at its next renewal, after up to a third of the TTL.
+   * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write.
+   */
+  async revokeLease(id: LogIndex, options?: CallOptions): Promise<void> {
+    await this.#store.call({ type: "end-lease", lease: id }, options);
   }
 
   /** Returns the status of the connected node, which is not necessarily the leader. */
@@ -390,6 +443,6 @@ export class KvClient implements AsyncDisposable {
     options: CallOptions | undefined,
     rules: Rules = writeRules,
   ): Promise<KvWrite> {
-    return proposeCommand(this.#calls, operation, options, writeFrom, rules);
+    return this.#store.call(operation, options, rules).then(writeFrom);
   }
 }

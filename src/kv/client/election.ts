@@ -1,21 +1,20 @@
 /** Elects one client among several. The leader holds a lock, and writes its value to a key with the same name. */
 
 import { hostname } from "node:os";
+import { ruleOf } from "../../codec/rules.ts";
 import type { LogIndex } from "../../core/types.ts";
-import { messageOf } from "../../errors.ts";
 import {
   abortSignal,
   anyFunction,
   checkOptions,
   throwIfInvalid,
 } from "../../util/check-options.ts";
-import type { Rule } from "../../util/check-options.ts";
 import { nameAfter } from "../protocol/locks.ts";
 import { valueFrom } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { CallLimit, Events, pause } from "./call-limit.ts";
 import { LeasedKey } from "./leases.ts";
-import type { ClientLeases, KeyCalls } from "./leases.ts";
+import type { ClientLeases } from "./leases.ts";
 import type { LockHandle, LockOfClient, LockRequests } from "./locks.ts";
 import type { KvEvent, WatchOptions } from "./watch.ts";
 
@@ -39,30 +38,21 @@ export interface Leader {
   readonly signal: AbortSignal;
 }
 
-/** The methods of a `KvClient` that an election needs. */
-export interface ElectionCalls extends KeyCalls {
-  watch(options: WatchOptions): AsyncIterable<KvEvent>;
-}
+/** `KvClient.watch` */
+type Watch = (options: WatchOptions) => AsyncIterable<KvEvent>;
 
 const PREFIX = "_election/";
 
 /** Time in milliseconds until a client is a candidate again. */
 const RETRY_MS = 1000;
 
-const valueRule: Rule = (name, value) => {
-  try {
-    valueFrom(value);
-    return [];
-  } catch (error) {
-    return [`${name} is invalid: ${messageOf(error)}`];
-  }
-};
+const valueRule = ruleOf(valueFrom);
 
 /** An election, in which several clients are candidates and one of them leads. */
 export class KvElection {
   readonly #requests: LockRequests;
   readonly #leases: ClientLeases;
-  readonly #client: ElectionCalls;
+  readonly #watch: Watch;
   readonly #lock: LockOfClient;
   readonly #value: KvValue;
 
@@ -70,7 +60,7 @@ export class KvElection {
   constructor(
     requests: LockRequests,
     leases: ClientLeases,
-    client: ElectionCalls,
+    watch: Watch,
     name: string,
     options: ElectionOptions,
   ) {
@@ -78,7 +68,7 @@ export class KvElection {
     checkOptions(options, { value: valueRule });
     this.#requests = requests;
     this.#leases = leases;
-    this.#client = client;
+    this.#watch = watch;
     this.#lock = { name: `${PREFIX}${name}`, mode: "write", permits: undefined };
     this.#value = options.value ?? hostname();
   }
@@ -119,7 +109,7 @@ export class KvElection {
   watch(options: ElectionCallOptions = {}): AsyncIterableIterator<KvValue | undefined> {
     checkOptions(options, { signal: abortSignal });
     return new Events(this.#leases.closing, options.signal, (signal) =>
-      valuesIn(this.#client.watch({ key: this.#lock.name, signal })),
+      valuesIn(this.#watch({ key: this.#lock.name, signal })),
     );
   }
 
@@ -149,7 +139,7 @@ export class KvElection {
       },
       signal: term.signal,
     };
-    const key = new LeasedKey(this.#client, lock.lease, this.#lock.name);
+    const key = new LeasedKey(lock.lease, this.#lock.name);
     try {
       await key.set(this.#value, term.signal);
       if (!isOver()) await call(leader);

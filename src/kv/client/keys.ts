@@ -1,9 +1,10 @@
 /** The options and results of a client's calls for keys, and how the results are read from the answers of the members. */
 
 import { callRules } from "../../client/calls.ts";
-import type { CallOptions } from "../../client/options.ts";
+import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
+import type { Applied } from "../../interfaces/results.ts";
 import {
   anything,
   isObject,
@@ -23,7 +24,7 @@ import type {
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
-import type { Refusal } from "./calls.ts";
+import type { Refusal, StoreCalls } from "./calls.ts";
 import { jobOperation } from "./jobs/operations.ts";
 import type { JobIds, KvJobOperation } from "./jobs/operations.ts";
 
@@ -105,11 +106,21 @@ export function changeFrom(options: PutOptions | undefined): Change & Expiry {
   return { previous: options?.previous, ttlMs: options?.ttlMs, lease: options?.lease };
 }
 
-export function writeFrom(
-  { status, previous }: KvOperationResult,
-  index: LogIndex,
-): KvWrite | Promise<KvWrite> {
-  return isRefusal(status) ? Promise.reject(refusalError(status)) : { index, status, previous };
+/** Converts the result of an operation. Throws if the members have refused it. */
+export function writeFrom({ index, result }: Applied<KvOperationResult>): KvWrite {
+  const { status, previous } = result;
+  if (isRefusal(status)) throw refusalError(status);
+  return { index, status, previous };
+}
+
+/** Reads a key. */
+export async function readKey(
+  calls: StoreCalls,
+  key: string,
+  options: ReadCallOptions | undefined,
+): Promise<KvRead> {
+  const { index, answer } = await calls.ask({ type: "get", key }, options);
+  return { index, value: answer.found?.value, modifiedIndex: answer.found?.index };
 }
 
 export function numberIn(previous: VersionedValue | undefined): number {

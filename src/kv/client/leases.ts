@@ -2,18 +2,18 @@
 
 import { hostname } from "node:os";
 import { callRules } from "../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Clock, Timer } from "../../interfaces/clock.ts";
 import { onAbort } from "../../util/abort.ts";
 import { checkOptions } from "../../util/check-options.ts";
-import type { Expectation, Expiry } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
-import type { GrantLeaseCommand } from "../protocol/leases.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { isTemporary, pause, unlessAborted } from "./call-limit.ts";
 import type { CallLimit } from "./call-limit.ts";
+import type { StoreCalls } from "./calls.ts";
+import { writeFrom } from "./keys.ts";
 
 /** A lease that the client renews until it is released. */
 export interface KvLease extends AsyncDisposable {
@@ -58,7 +58,7 @@ const CLOSE_MS = 2000;
 /** All leases of a client: the one to which its locks, elections and registrations belong, and those that the caller has requested. */
 export class ClientLeases {
   readonly settings: LeaseSettings;
-  readonly #calls: LeaseCalls;
+  readonly calls: StoreCalls;
   readonly #closing = new AbortController();
   readonly #granted = new Set<ClientLease>();
   /** The lease of the client itself. */
@@ -66,8 +66,8 @@ export class ClientLeases {
   #opening: Promise<ClientLease> | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(calls: LeaseCalls, settings: LeaseSettings) {
-    this.#calls = calls;
+  constructor(calls: StoreCalls, settings: LeaseSettings) {
+    this.calls = calls;
     this.settings = settings;
   }
 
@@ -81,7 +81,7 @@ export class ClientLeases {
    * wrong.
    */
   mayRetry(error: unknown): boolean {
-    return isTemporary(error) && this.#calls.hasAnswered;
+    return isTemporary(error) && this.calls.hasAnswered;
   }
 
   /** Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. */
@@ -119,7 +119,11 @@ export class ClientLeases {
     this.#closing.abort(rejection("RAFT_STOPPED", "the client was closed"));
     const leases = [...this.#granted].filter((lease) => !lease.isLost());
     for (const lease of leases) lease.lose("the client was closed");
-    await Promise.allSettled(leases.map(({ id }) => this.#calls.end(id, { timeoutMs: CLOSE_MS })));
+    await Promise.allSettled(
+      leases.map(({ id }) =>
+        this.calls.call({ type: "end-lease", lease: id }, { timeoutMs: CLOSE_MS }),
+      ),
+    );
   }
 
   async #open(): Promise<ClientLease> {
@@ -138,8 +142,13 @@ export class ClientLeases {
     const deadline = clock.now() + timeoutMs;
     for (let sentAt = clock.now(); sentAt < deadline; sentAt = clock.now()) {
       this.closing.throwIfAborted();
-      const id = await this.#calls.grant(holder, { signal, timeoutMs: deadline - sentAt });
-      const lease = new ClientLease(this.#calls, clock, id, ttlMs, sentAt);
+      const wallTime = Math.max(0, Math.floor(clock.wallTime()));
+      const command = { type: "grant-lease", ...holder, wallTime } as const;
+      const { index: id } = await this.calls.call(command, {
+        signal,
+        timeoutMs: deadline - sentAt,
+      });
+      const lease = new ClientLease(this.calls, clock, id, ttlMs, sentAt);
       // If the answer is late, the lease may have ended.
       if (lease.isLost() || this.closing.aborted) continue;
       for (const each of this.#granted) if (each.isLost()) this.#granted.delete(each);
@@ -150,7 +159,7 @@ export class ClientLeases {
   }
 
   async #release(lease: ClientLease): Promise<void> {
-    await lease.insist(() => this.#calls.end(lease.id, {}));
+    await lease.insist(() => this.calls.call({ type: "end-lease", lease: lease.id }));
     this.#granted.delete(lease);
   }
 }
@@ -182,22 +191,6 @@ class LeaseHandle implements KvLease {
   }
 }
 
-/** A lease that a client requests. */
-export type NewLease = Omit<GrantLeaseCommand, "type" | "wallTime">;
-
-/** The calls for leases. They settle within their time limit, and soon after their signal has aborted. */
-export interface LeaseCalls {
-  /** Changes if the cluster is replaced or rolled back. */
-  readonly timeline: string;
-  /** Whether any member has ever answered. */
-  readonly hasAnswered: boolean;
-  /** Returns the id of a new lease. */
-  grant(lease: NewLease, options: CallOptions): Promise<LogIndex>;
-  /** Returns false if the lease has ended. */
-  renew(lease: LogIndex, lowestRequest: number, options: CallOptions): Promise<boolean>;
-  end(lease: LogIndex, options: CallOptions): Promise<void>;
-}
-
 /** Parts of the TTL, counted from the moment at which the last successful renewal was sent. */
 const RENEWED_AFTER: number = 1 / 3;
 /** The rest is for clocks of different speeds, and for the holder to stop. */
@@ -227,7 +220,7 @@ export interface LeaseUse {
 export class ClientLease {
   readonly id: LogIndex;
   readonly requests: RequestNumbers = new RequestNumbers();
-  readonly #calls: LeaseCalls;
+  readonly calls: StoreCalls;
   readonly #clock: Clock;
   readonly #ttlMs: number;
   /**
@@ -246,8 +239,8 @@ export class ClientLease {
   #timers: readonly Timer[] = [];
 
   /** `grantedAt`: when the request for the lease was sent, in milliseconds of the clock. */
-  constructor(calls: LeaseCalls, clock: Clock, id: LogIndex, ttlMs: number, grantedAt: number) {
-    this.#calls = calls;
+  constructor(calls: StoreCalls, clock: Clock, id: LogIndex, ttlMs: number, grantedAt: number) {
+    this.calls = calls;
     this.#clock = clock;
     this.id = id;
     this.#ttlMs = ttlMs;
@@ -273,7 +266,7 @@ export class ClientLease {
   }
 
   get #isReplaced(): boolean {
-    return this.#calls.timeline !== this.#timeline;
+    return this.calls.timeline !== this.#timeline;
   }
 
   /** Tells all users that the lease is lost. Does nothing if it was lost before. By default, the cluster has ended it. */
@@ -353,8 +346,13 @@ export class ClientLease {
     const sentAt = this.#clock.now();
     const { signal } = this.#ending;
     try {
-      const isAlive = await this.#calls.renew(this.id, this.requests.lowest, { signal });
-      if (!isAlive) this.lose();
+      const command = {
+        type: "renew-lease",
+        lease: this.id,
+        lowestRequest: this.requests.lowest,
+      } as const;
+      const { result } = await this.calls.call(command, { signal });
+      if (result.status === "lost") this.lose();
       this.#renewedAt = sentAt;
       this.#renewAt = sentAt + RENEWED_AFTER * this.#ttlMs;
     } catch {
@@ -389,30 +387,14 @@ class RequestNumbers {
   }
 }
 
-/** The methods of a `KvClient` for such keys. */
-export interface KeyCalls {
-  get(
-    key: string,
-    options: ReadCallOptions,
-  ): Promise<{ readonly modifiedIndex: LogIndex | undefined }>;
-  put(
-    key: string,
-    value: KvValue,
-    options: CallOptions & Expiry,
-  ): Promise<{ readonly index: LogIndex }>;
-  compareAndSet(key: string, expected: Expectation, value: undefined): Promise<unknown>;
-}
-
 /** A key with information about this client, for example that it leads. The key is deleted when the lease of the client ends, or before. */
 export class LeasedKey {
-  readonly #calls: KeyCalls;
   readonly #lease: ClientLease;
   readonly #key: string;
   /** Log index of the last write. */
   #index: LogIndex | undefined;
 
-  constructor(calls: KeyCalls, lease: ClientLease, key: string) {
-    this.#calls = calls;
+  constructor(lease: ClientLease, key: string) {
     this.#lease = lease;
     this.#key = key;
   }
@@ -425,8 +407,8 @@ export class LeasedKey {
     let mayExist = false;
     const put = async (signal: AbortSignal): Promise<void> => {
       try {
-        const { index } = await this.#calls.put(this.#key, value, { lease: this.#lease, signal });
-        this.#index = index;
+        const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
+        this.#index = writeFrom(await this.#lease.calls.call(command, { signal })).index;
       } catch (error) {
         mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
         throw error;
@@ -438,8 +420,9 @@ export class LeasedKey {
   /** Returns whether the key was deleted, as far as the members answer. Never rejects. */
   async isMissing(signal: AbortSignal): Promise<boolean> {
     try {
-      const found = await this.#calls.get(this.#key, { signal, consistency: "lease" });
-      return found.modifiedIndex === undefined;
+      const query = { type: "get", key: this.#key } as const;
+      const { answer } = await this.#lease.calls.ask(query, { signal, consistency: "lease" });
+      return answer.found === undefined;
     } catch {
       return false;
     }
@@ -450,7 +433,11 @@ export class LeasedKey {
     const index = this.#index;
     if (index === undefined) return;
     await this.#lease.insist(() =>
-      this.#calls.compareAndSet(this.#key, { type: "index", index }, undefined),
+      this.#lease.calls.call({
+        type: "compare-and-set",
+        key: this.#key,
+        expected: { type: "index", index },
+      }),
     );
   }
 }

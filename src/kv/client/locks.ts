@@ -13,7 +13,7 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import { nameRule } from "../protocol/locks.ts";
-import type { AcquireCommand, LockMode, RequestId, RequestState } from "../protocol/locks.ts";
+import type { AcquireCommand, LockMode, RequestId } from "../protocol/locks.ts";
 import { CallLimit, unlessAborted } from "./call-limit.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
 
@@ -166,14 +166,6 @@ export class LockHandle implements HeldLock {
   }
 }
 
-/** The calls for locks. They settle within their time limit, and soon after their signal has aborted. */
-export interface LockCalls {
-  acquire(command: Omit<AcquireCommand, "type">, options: CallOptions): Promise<RequestState>;
-  /** Returns the state of a request when it does not wait any more. There is no time limit by default. */
-  waitFor(id: RequestId, options: CallOptions): Promise<RequestState>;
-  release(id: RequestId, options: CallOptions): Promise<void>;
-}
-
 /** A lock that can be requested. */
 export type LockOfClient = Pick<AcquireCommand, "name" | "mode" | "permits">;
 
@@ -188,13 +180,11 @@ const AGAIN = "again";
  * place for it.
  */
 export class LockRequests {
-  readonly #calls: LockCalls;
   readonly #leases: ClientLeases;
   /** Releases that the members have not confirmed yet. */
-  readonly #releases = new Set<{ readonly name: string; readonly done: Promise<void> }>();
+  readonly #releases = new Set<{ readonly name: string; readonly done: Promise<unknown> }>();
 
-  constructor(calls: LockCalls, leases: ClientLeases) {
-    this.#calls = calls;
+  constructor(leases: ClientLeases) {
     this.#leases = leases;
   }
 
@@ -235,10 +225,12 @@ export class LockRequests {
     /** Whether the members may keep a place for this request, now or later. */
     let mayHavePlace = true;
     try {
-      const first = await this.#calls.acquire({ ...lock, ...id }, limit).catch((error: unknown) => {
+      const command = { type: "acquire", ...lock, ...id } as const;
+      const { result } = await lease.calls.call(command, limit).catch((error: unknown) => {
         mayHavePlace = !isRaftError(error) || error.outcome !== "rejected";
         throw error;
       });
+      const first = result.state;
       mayHavePlace = first.status === "waiting" || first.status === "granted";
       if (first.status === "taken") return undefined;
       if (first.status === "overloaded") throw overloaded(lock.name);
@@ -259,7 +251,9 @@ export class LockRequests {
   /** Returns the token when the lock is granted. Rejects if the lease is lost. */
   async #wait(id: RequestId, use: LeaseUse, limit: CallLimit): Promise<LogIndex> {
     limit.endWith(use.signal);
-    const state = await this.#calls.waitFor(id, { signal: limit.signal });
+    const { calls } = this.#leases;
+    const query = { type: "request", ...id } as const;
+    const { state } = (await calls.wait(query, { signal: limit.signal }, calls.timeline)).answer;
     if (state.status === "granted") return state.token;
     throw rejection("RAFT_LOST", `the cluster has removed the request for ${format(id.name)}`);
   }
@@ -269,7 +263,7 @@ export class LockRequests {
    * is lost. Never rejects.
    */
   async #release(lease: ClientLease, id: RequestId): Promise<void> {
-    const done = lease.insist(() => this.#calls.release(id, {}));
+    const done = lease.insist(() => lease.calls.call({ type: "release", ...id }));
     const release = { name: id.name, done };
     this.#releases.add(release);
     await done;

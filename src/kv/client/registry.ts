@@ -14,7 +14,7 @@ import { nameAfter } from "../protocol/locks.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { CallLimit, pause, unlessAborted } from "./call-limit.ts";
 import { LeasedKey } from "./leases.ts";
-import type { ClientLease, ClientLeases, KeyCalls } from "./leases.ts";
+import type { ClientLease, ClientLeases } from "./leases.ts";
 
 /** Options for `register`. */
 export interface RegisterOptions {
@@ -50,7 +50,6 @@ const rules: Rules<keyof RegisterOptions> = { address: addressRule, load: anyFun
 /** Resolves when the instance is registered. Rejects like a write, and with the error of `load`. */
 export async function register(
   leases: ClientLeases,
-  keys: KeyCalls,
   service: string,
   options: RegisterOptions,
 ): Promise<KvRegistration> {
@@ -58,7 +57,7 @@ export async function register(
   const { address, load = () => 0 } = options;
   const key = `${prefixOf(service, address)}${address}`;
   const { clock, timeoutMs } = leases.settings;
-  const registration = new Registration(leases, keys, key, load);
+  const registration = new Registration(leases, key, load);
   const limit = new CallLimit(clock, { timeoutMs }, `did not register ${address}`);
   limit.endWith(leases.closing);
   try {
@@ -78,7 +77,6 @@ class Registration implements KvRegistration {
   /** Resolves when the instance has been registered once. */
   readonly registered: Promise<void>;
   readonly #leases: ClientLeases;
-  readonly #keys: KeyCalls;
   readonly #key: string;
   readonly #load: () => number;
   /** The last valid load. */
@@ -89,9 +87,8 @@ class Registration implements KvRegistration {
   #onRegistered: () => void = () => undefined;
 
   /** Throws if the load is invalid. */
-  constructor(leases: ClientLeases, keys: KeyCalls, key: string, load: () => number) {
+  constructor(leases: ClientLeases, key: string, load: () => number) {
     this.#leases = leases;
-    this.#keys = keys;
     this.#key = key;
     this.#load = load;
     this.#lastLoad = checkedLoad(load);
@@ -125,7 +122,7 @@ class Registration implements KvRegistration {
   /** Keeps the instance registered until the lease is lost or the registration ends. */
   async #keep(lease: ClientLease): Promise<void> {
     const { clock } = this.#leases.settings;
-    const key = new LeasedKey(this.#keys, lease, this.#key);
+    const key = new LeasedKey(lease, this.#key);
     const use = lease.use();
     const term = new CallLimit(clock, {}, "");
     term.endWith(use.signal);

@@ -5,7 +5,7 @@
 
 import { callRules } from "../../client/calls.ts";
 import type { CallOptions, ClientSettings } from "../../client/options.ts";
-import { retryDelay } from "../../client/operation.ts";
+import { retryDelay } from "../../client/retry-policy.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
@@ -15,14 +15,17 @@ import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/comman
 import { isJobOperation } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
 import { changeBy } from "../protocol/new-value.ts";
-import type { KvTransactionResult, OperationResult } from "../protocol/results.ts";
+import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { pause } from "./call-limit.ts";
 import { isRefusal, refusalError } from "./calls.ts";
+import type { StoreCalls } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "./jobs/operations.ts";
 import type { JobIds, JobOptions, MessageOptions } from "./jobs/operations.ts";
+import { readKey } from "./keys.ts";
+import type { KvRead } from "./keys.ts";
 
 /**
  * Writes that take effect together when the function has returned, or not at all. All methods throw `RAFT_INVALID_COMMAND` if an argument is
@@ -123,29 +126,14 @@ export interface TransactionClient extends TransactionWrites {
   get(key: string): Promise<KvValue | undefined>;
 }
 
-/** The calls that a transaction makes. */
-interface Store {
-  readonly ids: JobIds;
-  /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
-  timeline(): string;
-  get(
-    key: string,
-    options: CallOptions,
-  ): Promise<{
-    readonly index: LogIndex;
-    readonly value: KvValue | undefined;
-    readonly modifiedIndex: LogIndex | undefined;
-  }>;
-  commit(transaction: TransactionCommand, options: CallOptions): Promise<KvTransactionResult>;
-}
-
 type KeyChange = Exclude<KvOperation, { readonly type: "get" }>;
 
 const ABSENT = { type: "absent" } as const;
 
 /** Implements `KvClient.transaction` for functions. */
 export async function runTransaction<Value>(
-  store: Store,
+  calls: StoreCalls,
+  ids: JobIds,
   run: (tx: TransactionClient) => Value | Promise<Value>,
   settings: ClientSettings,
   options: CallOptions = {},
@@ -168,18 +156,18 @@ export async function runTransaction<Value>(
     rest();
     let timeline: string | undefined;
     const attempt = new Attempt(async (key) => {
-      const read = await store.get(key, rest());
-      timeline ??= store.timeline();
+      const read = await readKey(calls, key, rest());
+      timeline ??= calls.timeline;
       return read;
-    }, store.ids);
+    }, ids);
     const result = (async () => run(attempt.tx))();
     const hasReturned = await result.then(
       () => true,
       () => false,
     );
     const transaction = attempt.end(hasReturned);
-    const isComparable = timeline === undefined || timeline === store.timeline();
-    if (isComparable && (transaction === undefined || (await commit(store, transaction, rest()))))
+    const isComparable = timeline === undefined || timeline === calls.timeline;
+    if (isComparable && (transaction === undefined || (await commit(calls, transaction, rest()))))
       return result;
     const delayMs = retryDelay(conflicts, settings);
     conflicts += 1;
@@ -192,11 +180,11 @@ export async function runTransaction<Value>(
  * must not run again.
  */
 async function commit(
-  store: Store,
+  calls: StoreCalls,
   transaction: TransactionCommand,
   options: CallOptions,
 ): Promise<boolean> {
-  const result = await store.commit(transaction, options);
+  const { result } = await calls.call(transaction, options);
   if (result.status !== "aborted") return result.status === "committed";
   throw failureOf(transaction.then[result.failedAt], result.cause.status);
 }
@@ -206,7 +194,7 @@ class Attempt {
   /** The argument of the function. */
   readonly tx: TransactionClient;
   readonly #writes: CollectedWrites;
-  readonly #load: (key: string) => ReturnType<Store["get"]>;
+  readonly #load: (key: string) => Promise<KvRead>;
   /** The first read of each key. Later ones return the same value. */
   readonly #reads = new Map<string, Promise<KvValue | undefined>>();
   /** The conditions that the values of all finished reads are still current. */
@@ -215,7 +203,7 @@ class Attempt {
   #since: LogIndex = 0;
   #until: LogIndex = Infinity;
 
-  constructor(load: (key: string) => ReturnType<Store["get"]>, ids: JobIds) {
+  constructor(load: (key: string) => Promise<KvRead>, ids: JobIds) {
     this.#load = load;
     this.#writes = new CollectedWrites(ids);
     this.tx = Object.assign(this.#writes, { get: async (key: string) => this.#get(key) });

@@ -102,6 +102,14 @@ export function decodeCommand(bytes: Uint8Array, version: number): KvCommand | u
   }
 }
 
+/**
+ * Returns the `type` and the fields of a command in a log of the store, for people who inspect it. Returns `undefined` if the bytes are not a
+ * valid command. The types and fields can change with each version.
+ */
+export function inspectCommand(bytes: Uint8Array): { readonly type: string } | undefined {
+  return decodeCommand(bytes, FORMAT_VERSION);
+}
+
 /** Returns whether a member can delay the command that begins with this byte; see `Declaration.canWait`. */
 export function canWait(firstByte: number | undefined): boolean {
   return firstByte === CAN_WAIT;

@@ -17,6 +17,9 @@ import { textUpTo } from "./values.ts";
 /** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
 export const MAX_CONCURRENCY = 1_000;
 
+/** Number of dead letters at which a queue stops to start jobs. */
+export const MAX_DEAD_LETTERS = 1_000;
+
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
 export const MAX_REASON_LENGTH = 1_000;
 
@@ -251,10 +254,10 @@ export interface DeadLetterList {
   readonly letters: readonly DeadLetter[];
 }
 
-/** The state of a queue. */
+/** A queue with its settings and the numbers of its jobs. */
 export interface QueueStatus extends QueueSettings {
   readonly name: string;
-  /** Whether `pause-queue` has stopped the queue. It also starts no jobs while it has 1,000 dead letters. */
+  /** Whether the queue is paused. It also starts no jobs while it has 1,000 dead letters. */
   readonly isPaused: boolean;
   /** Number of jobs that could run now, or that wait for another job with the same key or id. */
   readonly waiting: number;
@@ -287,7 +290,7 @@ export interface JobStatus {
 }
 
 /** A part of the jobs of a queue. */
-export interface JobList {
+interface JobList {
   /** Cluster time in milliseconds of the last command. The jobs have the same clock. */
   readonly time: number;
   readonly jobs: readonly JobStatus[];

@@ -110,7 +110,7 @@ export interface LockEntry {
 }
 
 /** A part of all holders and waiting requests. */
-export interface LockList {
+interface LockList {
   /** Cluster time in milliseconds of the last command. The entries have the same clock. */
   readonly time: number;
   readonly entries: readonly LockEntry[];

@@ -101,7 +101,7 @@ test("store rule 50: if two workers run the same step, one result is recorded (v
 
 test("store rule 50: a step does not start if its start could not be recorded", async () => {
   const { clock, members } = await start();
-  members.fateOf = (call) => (call === "record" || call === "renew" ? "lost" : "done");
+  members.fateOf = (call) => (call === "record" || call === "renew-lease" ? "lost" : "done");
   world.work(saga([step("flight")]));
   await world.enqueue("a");
   await clock.advance(13_000);

@@ -1,18 +1,13 @@
 /** Tests of `schedule` and `unschedule` of a client. */
 
 import { expect, test } from "vitest";
-import { Calls } from "../../../src/client/calls.ts";
-import { listSchedules } from "../../../src/kv/client/jobs/schedules.ts";
 import type { ScheduleOptions } from "../../../src/kv/client/jobs/schedules.ts";
-import type { ScheduleStatus } from "../../../src/kv/protocol/schedules.ts";
+import type { KvListedSchedule } from "../../../src/kv/client/lists.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 
-async function schedulesOf({ clock, cluster }: Setup): Promise<readonly ScheduleStatus[]> {
-  const calls = new Calls({ endpoints: ["n1:1"], link: cluster, clock });
-  const schedules = await outcome(clock, listSchedules(calls));
-  await calls.close();
-  return schedules;
+function schedulesOf({ clock, client }: Setup): Promise<readonly KvListedSchedule[]> {
+  return outcome(clock, client.listSchedules());
 }
 
 test("a client creates, changes and deletes schedules", async () => {

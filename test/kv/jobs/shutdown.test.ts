@@ -105,7 +105,7 @@ test("store rule 44: a job that is assigned to a worker after it has stopped run
   expect(finishes).toHaveLength(1);
 });
 
-test.each(["grant", "work"] as const)(
+test.each(["grant-lease", "work"] as const)(
   "store rule 44: a worker that is stopped before the answer to %s leaves nothing, even if the command arrives later",
   async (name) => {
     const { clock, members } = start();
@@ -175,8 +175,13 @@ test("a worker waits for a cluster that is unavailable, and rejects if the membe
   expect(await world.counts()).toEqual({ finished: 1 });
   expect(await stateOf(worker.ended)).toBe("pending");
   const client = new TestClient(members);
-  client.work = () =>
-    Promise.reject(Object.assign(new Error("update all members"), { code: "RAFT_FORMAT_VERSION" }));
+  const { call } = client;
+  client.call = (command, options) =>
+    command.type !== "work"
+      ? call(command, options)
+      : Promise.reject(
+          Object.assign(new Error("update all members"), { code: "RAFT_FORMAT_VERSION" }),
+        );
   const refused = world.work(() => 1, {}, client);
   await clock.advance(3_000);
   expect(await stateOf(refused.ended)).toBe("rejected: Error: update all members");

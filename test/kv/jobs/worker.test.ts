@@ -112,7 +112,7 @@ test("store rule 31: the jobs of a worker that is killed run elsewhere after the
 test("store rule 31: a worker whose event loop was blocked does not start a job that it has lost in the meantime", async () => {
   const { clock, members, events } = start();
   const blocked = world.work((job) => job.id);
-  members.fateOf = (call) => (call === "renew" ? "lost" : "done");
+  members.fateOf = (call) => (call === "renew-lease" ? "lost" : "done");
   // The event loop is blocked while a renewal waits for its answer.
   await clock.advance(6_000);
   blocked.client.clock.pause();
@@ -137,7 +137,7 @@ test("store rule 31: if the lease is lost, the signal aborts, the result changes
   });
   await world.enqueue("a");
   await clock.advance(10);
-  members.fateOf = (call) => (call === "renew" ? "lost" : "done");
+  members.fateOf = (call) => (call === "renew-lease" ? "lost" : "done");
   await clock.advance(13_600);
   members.fateOf = () => "done";
   expect(reasons).toMatchObject([{ code: "RAFT_LOST" }]);
@@ -173,7 +173,7 @@ test("store rule 31: handlers that ignore the loss of their jobs count towards t
     await clock.advance(10);
     ends.splice(0, 2).forEach((end) => end());
     await clock.advance(10);
-    members.fateOf = (call) => (call === "renew" ? "lost" : "done");
+    members.fateOf = (call) => (call === "renew-lease" ? "lost" : "done");
     await clock.advance(16_000);
     members.fateOf = () => "done";
     await clock.advance(5_000);
@@ -195,7 +195,7 @@ test("store rule 31: handlers that ignore the loss of their jobs count towards t
 test("store rule 31: a worker that loses its lease before it is registered tries again", async () => {
   const { clock, members, events } = start();
   const worker = world.work((job) => job.id);
-  members.fateOf = (call) => (call === "grant" ? "done" : "lost");
+  members.fateOf = (call) => (call === "grant-lease" ? "done" : "lost");
   await clock.advance(14_000);
   members.fateOf = () => "done";
   await world.enqueue("a");
@@ -323,13 +323,13 @@ test("an attempt that takes longer than the timeoutMs of the queue has failed, a
 test("a poll that returns a job twice starts it once", async () => {
   const { clock, events, members } = start();
   const client = new TestClient(members);
-  const { claimed } = client;
-  client.claimed = async (worker, _, signal) => claimed(worker, 0, signal);
+  const { wait } = client;
+  client.wait = (query, options, timeline) => wait({ ...query, after: 0 }, options, timeline);
   world.work(() => abortOf(new AbortController().signal), {}, client);
   await world.enqueue("a");
   await clock.advance(10);
   expect(events).toEqual(["started a 1"]);
-  client.claimed = claimed;
+  client.wait = wait;
   await clock.advance(60_000);
   expect(events).toEqual(["started a 1"]);
 });

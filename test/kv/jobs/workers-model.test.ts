@@ -12,7 +12,7 @@ const RUNS = 10;
 const STEPS = 60;
 
 /** Calls with a time limit. All others are sent again until they are answered. */
-const LIMITED: ReadonlySet<CallName> = new Set(["grant", "renew", "leave"]);
+const LIMITED: ReadonlySet<CallName> = new Set(["grant-lease", "renew-lease", "leave"]);
 
 class Run {
   readonly world = new WorkerWorld();

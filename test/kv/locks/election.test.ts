@@ -138,7 +138,7 @@ test("an error of the function is ignored if the leadership was lost, and the cl
     signal.throwIfAborted();
   });
   await clock.advance(1_000);
-  members.fateOf = (name) => (name === "renew" ? "lost" : "done");
+  members.fateOf = (name) => (name === "renew-lease" ? "lost" : "done");
   await clock.advance(16_000);
   members.fateOf = () => "done";
   expect(calls).toBe(2);
@@ -166,7 +166,7 @@ test("the value of a leader is deleted although the call that has set it got no 
 test("a candidate reports an error that does not end by itself", async () => {
   const { members } = start();
   const client = new TestClient(members);
-  client.grant = () => Promise.reject(new RaftError("RAFT_FORMAT_VERSION", "old members"));
+  client.call = () => Promise.reject(new RaftError("RAFT_FORMAT_VERSION", "old members"));
   await expect(client.election("cron", "a").run(() => undefined)).rejects.toThrow("old members");
 });
 
@@ -190,5 +190,5 @@ test("the watch of an election delivers each leader once, and undefined while th
 test("elections refuse invalid names and values", () => {
   const client = new TestClient(start().members);
   expect(() => client.election("x".repeat(1_015), "a")).toThrow("a text of 1 to 1014 characters");
-  expect(() => client.election("x", {} as string)).toThrow("value is invalid: a value must be");
+  expect(() => client.election("x", {} as string)).toThrow("a value must be");
 });

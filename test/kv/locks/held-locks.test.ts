@@ -121,20 +121,24 @@ test("store rule 20: the release of a failed acquire is repeated until the membe
   expect(held.signal.aborted).toBe(false);
 });
 
-test.each(["grant", "acquire", "waitFor"] as const)(
+test.each(["grant-lease", "acquire", "request"] as const)(
   "store rule 20: an acquire that is aborted together with the answer to %s leaves no place",
   async (call) => {
     const setup = start();
     const { a, b } = setup;
     const held = await soon(setup, b.lock().acquire());
     const ending = new AbortController();
-    const send = a[call] as (...args: readonly unknown[]) => Promise<unknown>;
-    const sendAndAbort = async (...args: readonly unknown[]): Promise<unknown> => {
-      const answer = await send(...args);
-      ending.abort("enough");
+    const method = call === "request" ? "wait" : "call";
+    const send = a[method] as (...args: readonly unknown[]) => Promise<unknown>;
+    const sendAndAbort = async (
+      sent: { readonly type: string },
+      options: unknown,
+    ): Promise<unknown> => {
+      const answer = await send(sent, options);
+      if (sent.type === call) ending.abort("enough");
       return answer;
     };
-    Object.assign(a, { [call]: sendAndAbort });
+    Object.assign(a, { [method]: sendAndAbort });
     const result = Promise.allSettled([a.lock().acquire({ signal: ending.signal })]);
     await setup.clock.advance(10);
     void held.release();
@@ -218,7 +222,7 @@ test("store rule 22: an acquire whose process was blocked does not return the lo
   const { clock, members, a, b } = setup;
   const held = await soon(setup, b.lock().acquire());
   const call = a.lock().acquire();
-  members.fateOf = (name, client) => (name === "renew" && client === a ? "lost" : "done");
+  members.fateOf = (name, client) => (name === "renew-lease" && client === a ? "lost" : "done");
   await clock.advance(6_000);
   a.clock.pause();
   await soon(setup, held.release());
@@ -353,7 +357,7 @@ test("store rule 24: a client keeps a new lock although the first renewal fails,
     const { clock, a } = setup;
     await soon(setup, (await soon(setup, a.lock().acquire())).release());
     await clock.advance(idleMs);
-    give(setup, "renew", "refused");
+    give(setup, "renew-lease", "refused");
     const lock = await soon(setup, a.lock().acquire());
     await clock.advance(60_000);
     expect([idleMs, lock.signal.aborted]).toEqual([idleMs, false]);

@@ -12,9 +12,10 @@ import { Locks } from "../../../src/kv/machine/locks.ts";
 import type { Moment } from "../../../src/kv/machine/moment.ts";
 import { executeForJob } from "../../../src/kv/machine/transactions.ts";
 import { UndoableTables } from "../../../src/kv/machine/undoable-tables.ts";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
+import type { KvCommand, KvResult } from "../../../src/kv/protocol/commands.ts";
 import type { ClaimedJob, JobCommand, WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
+import { LOST, OK } from "../../../src/kv/protocol/results.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 import { withoutWait } from "../../support/waits.ts";
 
@@ -104,6 +105,30 @@ export class Coordination {
 
   release(id: RequestId): Promise<void> {
     return this.apply((moment) => this.locks.release(id, moment));
+  }
+
+  /** Executes a command of a client. */
+  async execute(command: KvCommand, moment: Moment): Promise<KvResult> {
+    switch (command.type) {
+      case "grant-lease":
+        this.leases.grant({ ...command, wallTime: 0 }, moment);
+        return OK;
+      case "renew-lease":
+        return this.leases.renew(command.lease, command.lowestRequest, moment) ? OK : LOST;
+      case "end-lease":
+        await this.endLease(command.lease);
+        return OK;
+      case "acquire":
+        return { status: "requested", state: this.locks.acquire(command, moment) };
+      case "release":
+        this.locks.release(command, moment);
+        return OK;
+      case "put":
+      case "compare-and-set":
+        return this.keys.operate(command, moment);
+      default:
+        return this.executeForJobs(command as JobCommand, moment);
+    }
   }
 
   /** Executes a command for queues or workers. */

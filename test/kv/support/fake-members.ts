@@ -7,41 +7,27 @@ import type { CallOptions } from "../../../src/client/options.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
 import type { RaftErrorCode } from "../../../src/errors.ts";
 import type { Timer } from "../../../src/interfaces/clock.ts";
+import type { Answered } from "../../../src/interfaces/results.ts";
+import type { StoreCalls } from "../../../src/kv/client/calls.ts";
 import { KvElection } from "../../../src/kv/client/election.ts";
-import type { ElectionCalls } from "../../../src/kv/client/election.ts";
-import type { WorkerCalls } from "../../../src/kv/client/jobs/worker.ts";
 import { ClientLeases } from "../../../src/kv/client/leases.ts";
-import type { KeyCalls, LeaseCalls } from "../../../src/kv/client/leases.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/kv/client/locks.ts";
-import type { LockCalls, LockOptions } from "../../../src/kv/client/locks.ts";
+import type { LockOptions } from "../../../src/kv/client/locks.ts";
 import { register } from "../../../src/kv/client/registry.ts";
 import type { KvRegistration, RegisterOptions } from "../../../src/kv/client/registry.ts";
 import type { KvEvent } from "../../../src/kv/client/watch.ts";
 import type { Moment } from "../../../src/kv/machine/moment.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { JobCommand } from "../../../src/kv/protocol/jobs.ts";
+import type { CommandType } from "../../../src/kv/protocol/commands.ts";
+import type { MachineAnswer, MachineQuery } from "../../../src/kv/protocol/queries.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { onAbort } from "../../../src/util/abort.ts";
 import { Coordination } from "./coordination.ts";
 import type { ManualClock } from "./manual-clock.ts";
 import { ProcessClock } from "./process-clock.ts";
 
-export type CallName =
-  | "grant"
-  | "renew"
-  | "end"
-  | "acquire"
-  | "release"
-  | "waitFor"
-  | "get"
-  | "put"
-  | "compareAndSet"
-  | "work"
-  | "claimed"
-  | "finish"
-  | "record"
-  | "leave";
+/** The type of a command or a query. */
+export type CallName = CommandType | MachineQuery["type"];
 
 /** The fate of a call. */
 export type Fate =
@@ -153,7 +139,7 @@ export class FakeMembers {
 }
 
 /** A client of the members, in a process of its own. */
-export class TestClient implements LeaseCalls, LockCalls, ElectionCalls, WorkerCalls {
+export class TestClient implements StoreCalls {
   readonly timeline = "uid";
   readonly hasAnswered = true;
   readonly clock: ProcessClock;
@@ -176,15 +162,15 @@ export class TestClient implements LeaseCalls, LockCalls, ElectionCalls, WorkerC
       timeoutMs: TIMEOUT_MS,
       leaseTtlMs,
     });
-    this.requests = new LockRequests(this, this.leases);
+    this.requests = new LockRequests(this.leases);
   }
 
   election(name: string, value: string): KvElection {
-    return new KvElection(this.requests, this.leases, this, name, { value });
+    return new KvElection(this.requests, this.leases, () => this.watch(), name, { value });
   }
 
   register(service: string, options: RegisterOptions): Promise<KvRegistration> {
-    return register(this.leases, this, service, options);
+    return register(this.leases, service, options);
   }
 
   lock(name: string = "l", options: LockOptions = {}): KvLock {
@@ -202,102 +188,51 @@ export class TestClient implements LeaseCalls, LockCalls, ElectionCalls, WorkerC
     for (const end of this.#pending) end("RAFT_STOPPED");
   }
 
-  grant: LeaseCalls["grant"] = (lease, options) =>
-    this.#command("grant", options, (moment) => {
-      this.#members.store.leases.grant({ type: "grant-lease", ...lease, wallTime: 0 }, moment);
-      return moment.index;
+  call: StoreCalls["call"] = async (command, options = {}) => {
+    // A client sends no invalid command.
+    encodeCommand(command);
+    const { store } = this.#members;
+    const execute = async (moment: Moment) => ({
+      index: moment.index,
+      result: (await store.execute(command, moment)) as never,
     });
-
-  renew: LeaseCalls["renew"] = (lease, lowestRequest, options) =>
-    this.#command("renew", options, (moment) =>
-      this.#members.store.leases.renew(lease, lowestRequest, moment),
-    );
-
-  end: LeaseCalls["end"] = async (lease, options) => {
-    await this.#command("end", options, () => this.#members.store.endLease(lease));
+    return this.#call(command.type, options, () => this.#members.execute(execute));
   };
 
-  acquire: LockCalls["acquire"] = (command, options) =>
-    this.#command("acquire", options, (moment) =>
-      this.#members.store.locks.acquire({ type: "acquire", ...command }, moment),
-    );
+  ask: StoreCalls["ask"] = (query, options = {}) =>
+    this.#call(query.type, options, () => this.#answer(query));
 
-  release: LockCalls["release"] = (id, options) =>
-    this.#command("release", options, (moment) => this.#members.store.locks.release(id, moment));
-
-  get: KeyCalls["get"] = (key, options) =>
-    this.#call("get", options, async () => ({
-      modifiedIndex: this.#members.store.keys.get(key)?.index,
-    }));
-
-  put: KeyCalls["put"] = (key, value, options) =>
-    this.#command("put", options, (moment) => {
-      const { lease } = options;
-      const operation = { type: "put", key, value, lease } as const;
-      const { status } = this.#members.store.keys.operate(operation, moment);
-      if (status !== "ok") throw rejection("RAFT_LOST", "the lease has ended");
-      return moment;
-    });
-
-  compareAndSet: KeyCalls["compareAndSet"] = (key, expected, value) =>
-    this.#command("compareAndSet", {}, (moment) =>
-      this.#members.store.keys.operate({ type: "compare-and-set", key, expected, value }, moment),
-    );
+  wait: StoreCalls["wait"] = (query, options) =>
+    this.ask(query, { timeoutMs: Infinity, ...options });
 
   async *watch(): AsyncGenerator<KvEvent> {
     yield* this.events;
   }
 
-  waitFor: LockCalls["waitFor"] = (id, options) =>
-    this.#call("waitFor", { timeoutMs: Infinity, ...options }, () =>
-      this.#members.poll(
-        () => this.#members.store.locks.state(id),
-        ({ status }) => status === "waiting",
-      ),
-    );
-
-  claimed: WorkerCalls["claimed"] = (worker, after, signal) =>
-    this.#call("claimed", { signal, timeoutMs: Infinity }, () =>
-      this.#members.poll(
-        () => this.#members.store.claimed(worker, after),
-        (jobs) => jobs?.length === 0,
-      ),
-    );
-
-  work: WorkerCalls["work"] = async (worker, queue, concurrency, signal) => {
-    const { status } = await this.#forJobs({ type: "work", ...worker, queue, concurrency }, signal);
-    return status as Awaited<ReturnType<WorkerCalls["work"]>>;
-  };
-
-  finish: WorkerCalls["finish"] = async (worker, ends, signal) => {
-    const result = await this.#forJobs({ type: "finish", ...worker, ends }, signal);
-    return result.status === "finished" ? result.ends : [];
-  };
-
-  record: WorkerCalls["record"] = async (worker, claim, progress, signal) => {
-    const command = { type: "record", ...worker, claim, progress } as const;
-    return (await this.#forJobs(command, signal)).status === "ok";
-  };
-
-  leave: WorkerCalls["leave"] = async (worker) => {
-    await this.#forJobs({ type: "leave", ...worker });
-  };
-
-  async #forJobs(command: JobCommand, signal?: AbortSignal): Promise<KvResult> {
-    // A client sends no invalid command.
-    encodeCommand(command);
-    const options = signal === undefined ? {} : { signal, timeoutMs: Infinity };
-    return this.#command(command.type as CallName, options, (moment) =>
-      this.#members.store.executeForJobs(command, moment),
-    );
-  }
-
-  #command<Result>(
-    name: CallName,
-    options: CallOptions,
-    command: (moment: Moment) => Result | Promise<Result>,
-  ): Promise<Result> {
-    return this.#call(name, options, () => this.#members.execute(command));
+  async #answer(query: MachineQuery): Promise<Answered<never>> {
+    const members = this.#members;
+    const { store } = members;
+    const answered = (answer: MachineAnswer) => ({ index: store.index, answer: answer as never });
+    switch (query.type) {
+      case "get":
+        return answered({ type: "get", found: store.keys.get(query.key) });
+      case "request": {
+        const state = await members.poll(
+          () => store.locks.state(query),
+          ({ status }) => status === "waiting",
+        );
+        return answered({ type: "request", state });
+      }
+      case "worker": {
+        const jobs = await members.poll(
+          () => store.claimed(query, query.after),
+          (found) => found?.length === 0,
+        );
+        return answered({ type: "worker", jobs });
+      }
+      default:
+        throw new TypeError(`the fake members do not answer the query ${query.type}`);
+    }
   }
 
   #call<Result>(

@@ -49,7 +49,7 @@ export class WorkerWorld {
     const stopping = new AbortController();
     const ids = new JobIds({ clock: this.clock, random: seededRandom(1) });
     const settings = { queue: "q", concurrency: 10, graceMs: 10_000, ids };
-    const worker = new Worker(client, client.leases, { ...settings, handler, ...options });
+    const worker = new Worker(client.leases, { ...settings, handler, ...options });
     const ended = worker.run(stopping.signal).then(
       () => "resolved",
       (error: unknown) => `rejected: ${String(error)}`,
@@ -111,10 +111,10 @@ export class WorkerWorld {
 /** Records the ends of each `finish` of a client. */
 export function finishesOf(client: TestClient): (readonly JobEnd[])[] {
   const finishes: (readonly JobEnd[])[] = [];
-  const { finish } = client;
-  client.finish = (worker, ends, signal) => {
-    finishes.push(ends);
-    return finish(worker, ends, signal);
+  const { call } = client;
+  client.call = (command, options) => {
+    if (command.type === "finish") finishes.push(command.ends);
+    return call(command, options);
   };
   return finishes;
 }

@@ -1,7 +1,6 @@
 /** The queues and topics of a client. */
 
 import { callRules } from "../../../client/calls.ts";
-import type { Calls } from "../../../client/calls.ts";
 import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, rejection } from "../../../errors.ts";
@@ -17,21 +16,17 @@ import {
   trueOrFalse,
 } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
-import { orReject } from "../../../util/promises.ts";
-import type { KvCommand, KvResult, ResultOf } from "../../protocol/commands.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
-import type { DeadLetterList } from "../../protocol/jobs.ts";
+import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
 import { Events } from "../call-limit.ts";
-import { ask, isRefusal, poll, proposeCommand, refusalError } from "../calls.ts";
+import { refusalError } from "../calls.ts";
+import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
-import { deleteDeadLetters } from "./lists.ts";
-import type { KvDeletedDeadLetters } from "./lists.ts";
 import { jobOperation, jobRules, messageRules } from "./operations.ts";
 import type { JobIds, JobOptions, MessageOptions } from "./operations.ts";
 import { Worker } from "./worker.ts";
-import { WorkerCommands } from "./worker-commands.ts";
 
 /** The settings of a queue. */
 export interface QueueOptions {
@@ -106,6 +101,14 @@ export interface KvDeadLetter<Data = unknown> {
   readonly diedAt: Date;
 }
 
+/** The result of `deleteDeadLetters`. */
+export interface KvDeletedDeadLetters {
+  /** Number of dead letters that were deleted. */
+  readonly deleted: number;
+  /** Number of dead letters that remain, because they are sagas with steps that were not undone. */
+  readonly kept: number;
+}
+
 /** The status of a queue that does not exist. */
 const NO_JOBS: KvQueueStatus = {
   waiting: 0,
@@ -137,15 +140,15 @@ const workRules: Rules<keyof WorkOptions> = {
  */
 export class KvQueue<Data = unknown> {
   readonly name: string;
-  readonly #calls: Calls;
+  readonly #calls: StoreCalls;
   readonly #leases: ClientLeases;
   readonly #ids: JobIds;
 
   /** Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`. */
-  constructor(calls: Calls, leases: ClientLeases, ids: JobIds, name: string) {
+  constructor(leases: ClientLeases, ids: JobIds, name: string) {
     throwIfInvalid(queueRule("the name of a queue", name));
     this.name = name;
-    this.#calls = calls;
+    this.#calls = leases.calls;
     this.#leases = leases;
     this.#ids = ids;
   }
@@ -164,7 +167,7 @@ export class KvQueue<Data = unknown> {
       maxPerSecond,
       timeoutMs,
     } as const;
-    await this.#propose(command, options);
+    await this.#calls.call(command, options);
   }
 
   /**
@@ -173,14 +176,14 @@ export class KvQueue<Data = unknown> {
    * `data` is plain JSON of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
    * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if 100,000 jobs of the queue are waiting or delayed.
    */
-  enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
-    return orReject(() => {
-      checkOptions(options, enqueueRules);
-      const operation = { ...options, type: "enqueue", queue: this.name, data } as const;
-      const { signal, timeoutMs } = options;
-      const command = jobOperation(operation, this.#ids);
-      return proposeCommand(this.#calls, command, { signal, timeoutMs }, enqueuedFrom);
-    });
+  async enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
+    checkOptions(options, enqueueRules);
+    const operation = { ...options, type: "enqueue", queue: this.name, data } as const;
+    const { signal, timeoutMs } = options;
+    const command = jobOperation(operation, this.#ids);
+    const { index, result } = await this.#calls.call(command, { signal, timeoutMs });
+    if (result.status === "full") throw refusalError(result.status);
+    return { index, status: result.status };
   }
 
   /**
@@ -189,7 +192,7 @@ export class KvQueue<Data = unknown> {
    */
   async status(options?: ReadCallOptions): Promise<KvQueueStatus> {
     const query = { type: "queues", after: undefined, limit: 1, queue: this.name } as const;
-    const [found = NO_JOBS] = (await ask(this.#calls, query, options)).answer.queues;
+    const [found = NO_JOBS] = (await this.#calls.ask(query, options)).answer.queues;
     const { waiting, delayed, running, dead, finished, undone, isPaused } = found;
     return { waiting, delayed, running, dead, finished, undone, isPaused };
   }
@@ -218,7 +221,7 @@ export class KvQueue<Data = unknown> {
     this.#leases.closing.throwIfAborted();
     const { concurrency = 10, graceMs = 10_000, signal } = options;
     const settings = { queue: this.name, concurrency, graceMs, ids: this.#ids };
-    const worker = new Worker(new WorkerCommands(this.#calls), this.#leases, {
+    const worker = new Worker(this.#leases, {
       ...settings,
       handler: handler as JobHandler,
     });
@@ -234,20 +237,17 @@ export class KvQueue<Data = unknown> {
   ): AsyncIterableIterator<KvDeadLetter<Data>> {
     checkOptions(options, { signal: abortSignal });
     this.#leases.closing.throwIfAborted();
-    return new Events(this.#calls.closing, options.signal, (ending) => this.#deadLetters(ending));
+    return new Events(this.#leases.closing, options.signal, (ending) => this.#deadLetters(ending));
   }
 
   /**
    * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
    * there is another job with its id.
    */
-  redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
-    return orReject(() => {
-      checkOptions(options, { ...callRules, id: anything });
-      const { id, signal, timeoutMs } = options;
-      const command = { type: "redrive", queue: this.name, id } as const;
-      return proposeCommand(this.#calls, command, { signal, timeoutMs }, ({ count }) => count);
-    });
+  async redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
+    checkOptions(options, { ...callRules, id: anything });
+    const { id, ...rest } = options;
+    return (await this.#calls.call({ type: "redrive", queue: this.name, id }, rest)).result.count;
   }
 
   /**
@@ -256,14 +256,20 @@ export class KvQueue<Data = unknown> {
    *
    * The time limit is for each 1,000 dead letters. If the call rejects, some may be deleted already.
    */
-  deleteDeadLetters(
+  async deleteDeadLetters(
     options: CallOptions & { readonly sagas?: boolean | undefined } = {},
   ): Promise<KvDeletedDeadLetters> {
-    return orReject(() => {
-      checkOptions(options, { ...callRules, sagas: trueOrFalse });
-      const { sagas = false, signal, timeoutMs } = options;
-      return deleteDeadLetters(this.#calls, this.name, sagas, { signal, timeoutMs });
-    });
+    checkOptions(options, { ...callRules, sagas: trueOrFalse });
+    const { sagas: withProgress = false, ...rest } = options;
+    const deletion = { type: "delete-dead-letters", queue: this.name, withProgress } as const;
+    let [deleted, kept, after] = [0, 0, 0];
+    for (let until: number | undefined; until === undefined || after < until;) {
+      const { result } = await this.#calls.call({ ...deletion, after, until }, rest);
+      deleted += result.count;
+      kept += result.kept;
+      ({ after, until } = result);
+    }
+    return { deleted, kept };
   }
 
   /**
@@ -284,23 +290,20 @@ export class KvQueue<Data = unknown> {
    * Returns false if there is none.
    */
   async delete(id: string, options?: CallOptions): Promise<boolean> {
-    const { status } = await this.#propose({ type: "delete-job", queue: this.name, id }, options);
-    return status !== "not-found";
+    const { result } = await this.#calls.call(
+      { type: "delete-job", queue: this.name, id },
+      options,
+    );
+    return result.status !== "not-found";
   }
 
   async #pause(isPaused: boolean, options: CallOptions | undefined): Promise<void> {
     const command = { type: "pause-queue", queue: this.name, isPaused } as const;
-    const { status } = await this.#propose(command, options);
-    if (status !== "not-found") return;
+    const { result } = await this.#calls.call(command, options);
+    if (result.status !== "not-found") return;
     const text = `there is no queue ${format(this.name)}`;
     const advice = "check the name, or create the queue with `configure`, a worker or a job";
     throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
-  }
-
-  #propose(command: KvCommand, options: CallOptions | undefined): Promise<KvResult> {
-    return proposeCommand(this.#calls, command, options, (result) =>
-      isRefusal(result.status) ? Promise.reject(refusalError(result.status)) : result,
-    );
   }
 
   async *#deadLetters(signal: AbortSignal): AsyncGenerator<KvDeadLetter<Data>, undefined> {
@@ -309,7 +312,7 @@ export class KvQueue<Data = unknown> {
       const query = { type: "dead-letters", queue: this.name, after, wait: true } as const;
       let list: DeadLetterList;
       try {
-        list = (await poll(this.#calls, query, { signal }, timeline)).answer;
+        list = (await this.#calls.wait(query, { signal }, timeline)).answer;
       } catch (error) {
         if (!isRaftError(error, "RAFT_LOST")) throw error;
         // The positions of another timeline are different.
@@ -317,20 +320,16 @@ export class KvQueue<Data = unknown> {
         continue;
       }
       [after, timeline] = [list.position, this.#calls.timeline];
-      for (const { id, data, reason, attempt: attempts, diedAt } of list.letters) {
+      for (const letter of list.letters) {
         if (signal.aborted) return undefined;
-        const died = new Date(diedAt);
-        yield { id, data: JSON.parse(data) as Data, reason, attempts, diedAt: died };
+        yield deadLetterFrom(letter) as KvDeadLetter<Data>;
       }
     }
   }
 }
 
-function enqueuedFrom(
-  { status }: ResultOf<"enqueue">,
-  index: LogIndex,
-): KvEnqueued | Promise<KvEnqueued> {
-  return status === "full" ? Promise.reject(refusalError(status)) : { index, status };
+export function deadLetterFrom({ id, data, reason, attempt, diedAt }: DeadLetter): KvDeadLetter {
+  return { id, data: JSON.parse(data), reason, attempts: attempt, diedAt: new Date(diedAt) };
 }
 
 /** Options for `publish`. */
@@ -341,11 +340,11 @@ export interface PublishOptions extends MessageOptions, CallOptions {}
  */
 export class KvTopic<Data = unknown> {
   readonly name: string;
-  readonly #calls: Calls;
+  readonly #calls: StoreCalls;
   readonly #ids: JobIds;
 
   /** Use `KvClient.topic` instead. Throws `RAFT_INVALID_OPTION`. */
-  constructor(calls: Calls, ids: JobIds, name: string) {
+  constructor(calls: StoreCalls, ids: JobIds, name: string) {
     throwIfInvalid(queueRule("the name of a topic", name));
     this.name = name;
     this.#calls = calls;
@@ -366,25 +365,20 @@ export class KvTopic<Data = unknown> {
    * Adds a job with this data to each queue that is subscribed. The jobs have the same id. Rejects like `KvQueue.enqueue`. If one of the
    * queues is full, no queue gets a job.
    */
-  publish(data: Data, options: PublishOptions = {}): Promise<{ readonly index: LogIndex }> {
-    return orReject(() => {
-      checkOptions(options, { ...callRules, ...messageRules });
-      const { id, ...call } = options;
-      const message = { type: "publish", topic: this.name, data, id } as const;
-      const command = jobOperation(message, this.#ids);
-      return proposeCommand(this.#calls, command, call, ({ status }, index) =>
-        isRefusal(status) ? Promise.reject(refusalError(status)) : { index },
-      );
-    });
+  async publish(data: Data, options: PublishOptions = {}): Promise<{ readonly index: LogIndex }> {
+    checkOptions(options, { ...callRules, ...messageRules });
+    const { id, ...rest } = options;
+    const command = jobOperation({ type: "publish", topic: this.name, data, id }, this.#ids);
+    const { index, result } = await this.#calls.call(command, rest);
+    if (result.status === "full") throw refusalError(result.status);
+    return { index };
   }
 
   async #subscribe(queue: string, isSubscribed: boolean, options?: CallOptions): Promise<void> {
     throwIfInvalid(queueRule("the name of a queue", queue));
     const command = { type: "subscribe", topic: this.name, queue, isSubscribed } as const;
-    await proposeCommand(this.#calls, command, options, ({ status }) => {
-      if (status !== "full") return undefined;
-      const text = `the topic ${format(this.name)} already has 100 queues`;
-      return Promise.reject(rejection("RAFT_INVALID_OPTION", text));
-    });
+    const { result } = await this.#calls.call(command, options);
+    if (result.status !== "full") return;
+    throw rejection("RAFT_INVALID_OPTION", `the topic ${format(this.name)} already has 100 queues`);
   }
 }

@@ -1,15 +1,13 @@
 /** The calls of a client for schedules. */
 
 import { callRules } from "../../../client/calls.ts";
-import type { Calls } from "../../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
+import type { CallOptions } from "../../../client/options.ts";
 import { rejection } from "../../../errors.ts";
 import { anything, checkOptions, throwIfInvalid } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import { scheduleCommands } from "../../protocol/schedules.ts";
-import type { ScheduleStatus } from "../../protocol/schedules.ts";
-import { ask, proposeCommand } from "../calls.ts";
+import type { StoreCalls } from "../calls.ts";
 import { jsonFrom } from "./operations.ts";
 
 /** A schedule, which adds a job to a queue at each occurrence. */
@@ -44,12 +42,9 @@ const scheduleRules: Rules<keyof ScheduleOptions> = {
   catchUpMs: rulesOfCommand.catchUpMs,
 };
 
-/** Number of schedules that are requested at a time. */
-const PAGE = 1000;
-
 /** Creates or replaces a schedule. */
 export async function setSchedule(
-  calls: Calls,
+  calls: StoreCalls,
   name: string,
   options: ScheduleOptions,
 ): Promise<void> {
@@ -59,35 +54,18 @@ export async function setSchedule(
   const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
   const settings = { cron, timeZone, queue, data: jsonFrom("data", data), overlap, catchUpMs };
   const command = { type: "set-schedule", name, ...settings } as const;
-  await proposeCommand(calls, command, { signal, timeoutMs }, ({ status }) =>
-    status === "full"
-      ? Promise.reject(rejection("RAFT_OVERLOADED", "there are already 10,000 schedules"))
-      : undefined,
-  );
+  const { result } = await calls.call(command, { signal, timeoutMs });
+  if (result.status === "full")
+    throw rejection("RAFT_OVERLOADED", "there are already 10,000 schedules");
 }
 
 export async function deleteSchedule(
-  calls: Calls,
+  calls: StoreCalls,
   name: string,
   options?: CallOptions,
 ): Promise<void> {
   checkName(name);
-  await proposeCommand(calls, { type: "delete-schedule", name }, options, () => undefined);
-}
-
-/** Returns all schedules in order of their names. */
-export async function listSchedules(
-  calls: Calls,
-  options?: ReadCallOptions,
-): Promise<readonly ScheduleStatus[]> {
-  const schedules: ScheduleStatus[] = [];
-  for (;;) {
-    const after = schedules.at(-1)?.name;
-    const { answer } = await ask(calls, { type: "schedules", after, limit: PAGE }, options);
-    const page = answer.schedules;
-    schedules.push(...page);
-    if (page.length < PAGE) return schedules;
-  }
+  await calls.call({ type: "delete-schedule", name }, options);
 }
 
 function checkName(name: string): void {

@@ -10,6 +10,8 @@ import { isRaftError, RaftError, rejection } from "../../../errors.ts";
 import type { RaftErrorCode } from "../../../errors.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
 import { onAbort } from "../../../util/abort.ts";
+import { anything } from "../../../util/check-options.ts";
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { CallLimit, pause, untilAborted } from "../call-limit.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
@@ -17,33 +19,6 @@ import { CollectedWrites } from "../transactions.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import type { JobIds } from "./operations.ts";
-
-/** The calls of a worker. They have no time limit, but settle soon after their signal has aborted. */
-export interface WorkerCalls {
-  /** Registers the worker, or changes its concurrency. */
-  work(
-    worker: WorkerId,
-    queue: string,
-    concurrency: number,
-    signal: AbortSignal,
-  ): Promise<"ok" | "lost" | "refused" | "overloaded">;
-  /** Returns jobs with a higher claim than `after` as soon as there are any, or `undefined` if the worker does not exist. */
-  claimed(
-    worker: WorkerId,
-    after: number,
-    signal: AbortSignal,
-  ): Promise<readonly ClaimedJob[] | undefined>;
-  /** Ends jobs. Returns a result for each. */
-  finish(
-    worker: WorkerId,
-    ends: readonly JobEnd[],
-    signal: AbortSignal,
-  ): Promise<readonly EndResult[]>;
-  /** Saves the progress of a job. Returns false if the worker does not have this claim any more. */
-  record(worker: WorkerId, claim: number, progress: string, signal: AbortSignal): Promise<boolean>;
-  /** Removes the worker, and makes sure that a `work` which arrives later has no effect. Has the usual time limit. */
-  leave(worker: WorkerId): Promise<void>;
-}
 
 export interface WorkerSettings {
   readonly queue: string;
@@ -62,6 +37,9 @@ const RETRY_MS = 1000;
 /** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
 const ANSWER_MS = 2000;
 
+/** The rules for the options of a call that can have an infinite time limit. */
+const UNLIMITED = { signal: anything, timeoutMs: anything };
+
 const LOST = { status: "lost" } as const;
 
 /** Errors that say that the content of a command is the problem. */
@@ -77,15 +55,13 @@ interface PendingEnd {
 }
 
 export class Worker {
-  readonly calls: WorkerCalls;
   readonly leases: ClientLeases;
   readonly settings: WorkerSettings;
   /** Number of handlers that are still running although their attempts have ended. */
   #abandoned = 0;
   #registration: Registration | undefined;
 
-  constructor(calls: WorkerCalls, leases: ClientLeases, settings: WorkerSettings) {
-    this.calls = calls;
+  constructor(leases: ClientLeases, settings: WorkerSettings) {
     this.leases = leases;
     this.settings = settings;
   }
@@ -201,13 +177,26 @@ class Registration {
     return this.#announced;
   }
 
-  #work(places: number, signal: AbortSignal): ReturnType<WorkerCalls["work"]> {
-    return this.#worker.calls.work(this.#id, this.#worker.settings.queue, places, signal);
+  /**
+   * Sends a command without a time limit. A second command after an unanswered one could not tell whether the first one has succeeded, but
+   * all attempts to send the same command get the same result.
+   */
+  async #call<Command extends KvCommand>(
+    command: Command,
+    signal: AbortSignal,
+  ): Promise<ResultOf<Command["type"]>> {
+    return (await this.#lease.calls.call(command, { signal, timeoutMs: Infinity }, UNLIMITED))
+      .result;
+  }
+
+  #work(concurrency: number, signal: AbortSignal): Promise<ResultOf<"work">> {
+    const { queue } = this.#worker.settings;
+    return this.#call({ type: "work", ...this.#id, queue, concurrency }, signal);
   }
 
   async #register(signal: AbortSignal): Promise<void> {
     const { places } = this.#worker;
-    const status = await this.#work(places, signal);
+    const { status } = await this.#work(places, signal);
     this.#known = places;
     if (status === "lost") this.#lease.lose();
     if (status === "ok") return;
@@ -218,10 +207,12 @@ class Registration {
   /** Starts the jobs that the members assign. */
   async #receive(): Promise<void> {
     const { signal } = this.#over;
+    const { calls } = this.#lease;
     let last = 0;
     while (!signal.aborted) {
       try {
-        const jobs = await this.#worker.calls.claimed(this.#id, last, signal);
+        const query = { type: "worker", ...this.#id, after: last } as const;
+        const { jobs } = (await calls.wait(query, { signal }, calls.timeline)).answer;
         if (jobs === undefined)
           return this.#ending.abort(
             new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
@@ -265,10 +256,9 @@ class Registration {
   }
 
   async #record({ claim }: ClaimedJob, progress: string): Promise<boolean> {
-    const isSaved = await this.#lease.insist((signal) =>
-      this.#worker.calls.record(this.#id, claim, progress, signal),
-    );
-    return isSaved === true;
+    const command = { type: "record", ...this.#id, claim, progress } as const;
+    const result = await this.#lease.insist((signal) => this.#call(command, signal));
+    return result?.status === "ok";
   }
 
   /** Ends a job. Resolves with "lost" if that has no effect or the worker is lost. */
@@ -283,7 +273,7 @@ class Registration {
     const answer = await this.#lease.insist(async (signal) => {
       try {
         const all = ends.map(({ end }) => end);
-        return await this.#worker.calls.finish(this.#id, all, signal);
+        return (await this.#call({ type: "finish", ...this.#id, ends: all }, signal)).ends;
       } catch (error) {
         // It would be refused again and again.
         if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
@@ -327,7 +317,7 @@ class Registration {
   async #leave(): Promise<void> {
     const left = new AbortController();
     void this.#lease
-      .insist(() => this.#worker.calls.leave(this.#id))
+      .insist(() => this.#lease.calls.call({ type: "leave", ...this.#id }))
       .then(() => {
         this.#lease.requests.close(this.#id.request);
         left.abort();

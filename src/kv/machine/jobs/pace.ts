@@ -1,10 +1,8 @@
 /** Decides when a queue may start its next job, and how long a job waits after a failed attempt. All times are cluster time. */
 
 import { crc32 } from "node:zlib";
+import { MAX_DEAD_LETTERS } from "../../protocol/jobs.ts";
 import type { QueueSettings, QueueStatus } from "../../protocol/jobs.ts";
-
-/** Number of dead letters at which a queue stops to start jobs. */
-export const MAX_DEAD_LETTERS = 1_000;
 
 /** Number of jobs that a queue runs at first. The limit doubles every second. */
 const FIRST_LIMIT = 8;

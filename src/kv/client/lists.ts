@@ -1,0 +1,155 @@
+/** Lists queues, jobs, dead letters, schedules and locks. */
+
+import { readRules } from "../../client/calls.ts";
+import type { ReadCallOptions } from "../../client/options.ts";
+import { compareText } from "../../codec/text.ts";
+import { checkOptions, integer } from "../../util/check-options.ts";
+import type { JobStatus, QueueStatus } from "../protocol/jobs.ts";
+import { nameRule } from "../protocol/locks.ts";
+import type { LockEntry, RequestId } from "../protocol/locks.ts";
+import type { ScheduleStatus } from "../protocol/schedules.ts";
+import type { StoreCalls } from "./calls.ts";
+import { deadLetterFrom } from "./jobs/queue.ts";
+import type { KvDeadLetter } from "./jobs/queue.ts";
+
+/** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
+export interface ListOptions extends ReadCallOptions {
+  /** Maximum number of items, at least 1. Default: all. */
+  readonly limit?: number | undefined;
+}
+
+/** Options for `listLocks`. */
+export interface ListLocksOptions extends ListOptions {
+  /** Lists only the lock with this name. Default: all locks. */
+  readonly name?: string | undefined;
+}
+
+/** A job that is not a dead letter. */
+export interface KvListedJob extends Omit<JobStatus, "time" | "at"> {
+  /** Time in milliseconds for which the job has been waiting or running. `undefined` if it is delayed. */
+  readonly durationMs: number | undefined;
+  /** Time in milliseconds until a delayed job is due, unless it has `at`. */
+  readonly dueInMs: number | undefined;
+  /** The option `at` of a job that is not due yet. */
+  readonly at: Date | undefined;
+}
+
+/** A schedule, without the data of its jobs. */
+export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next"> {
+  /** The last occurrence that has added a job. */
+  readonly last: Date | undefined;
+  /** The next occurrence. `undefined` until the leader has computed it. If the settings have changed since, it is that of the old ones. */
+  readonly next: Date | undefined;
+}
+
+/** A request that holds a lock or waits for it. */
+export interface KvListedLock extends Omit<LockEntry, "since"> {
+  /** Time in milliseconds for which the request has been holding the lock or waiting for it. */
+  readonly durationMs: number;
+}
+
+/** Maximum number of items that are requested at a time. */
+const PAGE = 1000;
+
+const listRules = { ...readRules, limit: integer(1) };
+
+export function listQueues(
+  calls: StoreCalls,
+  options: ListOptions,
+): Promise<readonly QueueStatus[]> {
+  return readPages(options, async (after: string | undefined, limit, rest) => {
+    const { queues } = (await calls.ask({ type: "queues", after, limit }, rest)).answer;
+    return [queues, queues[limit - 1]?.name];
+  });
+}
+
+export function listJobs(
+  calls: StoreCalls,
+  queue: string,
+  options: ListOptions,
+): Promise<readonly KvListedJob[]> {
+  return readPages(options, async (after: string | undefined, limit, rest) => {
+    const { jobs, time } = (await calls.ask({ type: "jobs", queue, after, limit }, rest)).answer;
+    return [jobs.map((job) => listedJob(job, time)), jobs[limit - 1]?.id];
+  });
+}
+
+export function listDeadLetters(
+  calls: StoreCalls,
+  queue: string,
+  options: ListOptions,
+): Promise<readonly KvDeadLetter[]> {
+  return readPages(options, async (after: number | undefined, _, rest) => {
+    const query = { type: "dead-letters", queue, after: after ?? 0, wait: false } as const;
+    const { letters, position } = (await calls.ask(query, rest)).answer;
+    return [letters.map(deadLetterFrom), letters.length === 0 ? undefined : position];
+  });
+}
+
+export function listSchedules(
+  calls: StoreCalls,
+  options: ListOptions,
+): Promise<readonly KvListedSchedule[]> {
+  return readPages(options, async (after: string | undefined, limit, rest) => {
+    const { schedules } = (await calls.ask({ type: "schedules", after, limit }, rest)).answer;
+    return [schedules.map(listedSchedule), schedules[limit - 1]?.name];
+  });
+}
+
+export async function listLocks(
+  calls: StoreCalls,
+  options: ListLocksOptions,
+): Promise<readonly KvListedLock[]> {
+  checkOptions(options, { ...listRules, name: nameRule });
+  const { name, ...others } = options;
+  const locks = await readPages(others, async (after: RequestId | undefined, limit, rest) => {
+    const { entries, time } = (await calls.ask({ type: "locks", name, after, limit }, rest)).answer;
+    const last = entries[limit - 1];
+    const next = last && { name: last.name, lease: last.lease, request: last.request };
+    return [entries.map((entry) => listedLock(entry, time)), next];
+  });
+  return locks.toSorted((a, b) => compareText(a.name, b.name) || a.index - b.index);
+}
+
+/** Reads the items after a position. Also returns the position of the last one, or `undefined` if there are no more. */
+type ReadPage<Item, Position> = (
+  after: Position | undefined,
+  limit: number,
+  options: ReadCallOptions,
+) => Promise<readonly [items: readonly Item[], last: Position | undefined]>;
+
+async function readPages<Item, Position>(
+  options: ListOptions,
+  read: ReadPage<Item, Position>,
+): Promise<readonly Item[]> {
+  checkOptions(options, listRules);
+  const { limit = Infinity, ...rest } = options;
+  const items: Item[] = [];
+  let after: Position | undefined;
+  do {
+    const [page, last] = await read(after, Math.min(PAGE, limit - items.length), rest);
+    items.push(...page);
+    after = last;
+  } while (after !== undefined && items.length < limit);
+  return items.slice(0, limit);
+}
+
+/** `now` is the cluster time in milliseconds. */
+function listedJob({ time, at, ...job }: JobStatus, now: number): KvListedJob {
+  const isDelayed = job.state === "delayed";
+  const durationMs = isDelayed ? undefined : Math.max(0, now - time);
+  const dueInMs = isDelayed && at === undefined ? Math.max(0, time - now) : undefined;
+  return { ...job, durationMs, dueInMs, at: dateOf(at) };
+}
+
+function listedLock({ since, ...entry }: LockEntry, now: number): KvListedLock {
+  return { ...entry, durationMs: Math.max(0, now - since) };
+}
+
+function listedSchedule(schedule: ScheduleStatus): KvListedSchedule {
+  return { ...schedule, last: dateOf(schedule.last), next: dateOf(schedule.next) };
+}
+
+function dateOf(time: number | undefined): Date | undefined {
+  return time === undefined ? undefined : new Date(time);
+}
