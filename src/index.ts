@@ -22,18 +22,18 @@ export type { NodeStatus } from "./node/status.ts";
 export { defaultNodeLimits, defaultSnapshotPolicy } from "./node/options.ts";
 export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";
 export type { ClientService, NodeOptions } from "./node/node.ts";
-export type { CompletionHandler } from "./interfaces/completion-handler.ts";
+export type { CompletionHandler } from "./interfaces/results.ts";
 export { Topics, Wait } from "./interfaces/waiting.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
 export type { JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied, ReadArguments } from "./interfaces/results.ts";
-export type { LeaderTask, LedCluster } from "./interfaces/leader-task.ts";
+export type { LeaderTask, LedCluster } from "./interfaces/state-machine.ts";
 export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
 export type { Storage } from "./interfaces/storage.ts";
 export { MemoryNetwork, MemoryTransport } from "./transport/memory.ts";
 export type { DeliveryPolicy, MemoryNetworkOptions } from "./transport/memory.ts";
-export type { MemoryClientLink } from "./transport/memory-client.ts";
+export type { MemoryClientLink } from "./transport/memory.ts";
 export type {
   ClientLink,
   Connection,

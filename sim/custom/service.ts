@@ -7,7 +7,7 @@
 import { rejection } from "../../src/errors.ts";
 import type { RaftError } from "../../src/errors.ts";
 import type { RaftNode } from "../../src/node/node.ts";
-import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../../src/interfaces/results.ts";
 import type { Connection, ConnectionHandler } from "../../src/interfaces/transport.ts";
 import type { Request } from "./operation.ts";
 

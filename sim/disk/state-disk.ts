@@ -5,7 +5,7 @@
 
 import { systemClock } from "../../src/interfaces/clock.ts";
 import { durableTables } from "../../src/tables/durable.ts";
-import type { TableChange, TableStore } from "../../src/tables/table-store.ts";
+import type { TableChange, TableStore } from "../../src/tables/records.ts";
 import { arrayFrom, decode } from "../../src/codec/msgpack.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { Device } from "./device.ts";

@@ -1,9 +1,8 @@
 /** The records of a simulated database, with all states to which a crash can return. */
 
-import { entriesIn, newLayer } from "../../src/tables/layer.ts";
-import type { Layer } from "../../src/tables/layer.ts";
-import type { TableRecord } from "../../src/tables/records.ts";
-import type { StoreKeys, TableChange } from "../../src/tables/table-store.ts";
+import { entriesIn, newLayer } from "../../src/tables/memory.ts";
+import type { Layer } from "../../src/tables/memory.ts";
+import type { StoreKeys, TableChange, TableRecord } from "../../src/tables/records.ts";
 
 /** Small, so that a few records have several pages. */
 const PAGE_RECORDS = 3;

@@ -2,6 +2,7 @@
 
 import type { LogIndex } from "../core/types.ts";
 import type { StateMachine } from "./state-machine.ts";
+import type { RaftError } from "../errors.ts";
 
 /** Result of a command that is committed and applied. */
 export interface Applied<Result> {
@@ -31,3 +32,19 @@ export type QueryOf<Machine> = Machine extends StateMachine<unknown, infer Query
 /** The type of a state machine's answers to queries. */
 export type AnswerOf<Machine> =
   Machine extends StateMachine<unknown, unknown, infer Answer> ? Answer : never;
+
+/**
+ * Receives the results of commands and reads. One handler can serve any number of them, each with an id that the caller has
+ * chosen. This avoids a promise and a closure per command.
+ *
+ * For each id the node calls either `completed` or `failed`, once. It does so before `submit` returns if the node is too
+ * busy or has stopped. The methods must not throw.
+ */
+export interface CompletionHandler<Value> {
+  /** The command was applied at log index `index`, or the answer reflects all commands up to `index`. */
+  completed(requestId: number, index: LogIndex, value: Value): void;
+  /** `error.outcome` says whether a command can still take effect. */
+  failed(requestId: number, error: RaftError): void;
+  /** The query has begun to wait for a change. Called at most once. `cancel` ends the wait: `failed` then gets its argument. */
+  waiting?(requestId: number, cancel: (error: RaftError) => void): void;
+}

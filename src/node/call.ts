@@ -2,7 +2,7 @@
 
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/abort.ts";
 import { hasMethods, throwIfInvalid } from "../util/check-options.ts";
 

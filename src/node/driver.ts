@@ -25,7 +25,7 @@ import type { LogIndex, NodeId, Write } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Applier, storedEntries } from "./applier.ts";

@@ -1,8 +1,8 @@
 /** Calls the option `whileLeading`, and proposes the commands that it returns. */
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
-import type { LedCluster } from "../interfaces/leader-task.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
+import type { LedCluster } from "../interfaces/state-machine.ts";
 import { format } from "../util/check-options.ts";
 import type { Driver } from "./driver.ts";
 import { applyError } from "./failures.ts";

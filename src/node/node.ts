@@ -7,8 +7,7 @@ import type { LogIndex } from "../core/types.ts";
 import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, throwIfInvalid } from "../util/check-options.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
-import type { Answered, Applied, ReadArguments } from "../interfaces/results.ts";
+import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type {
   Connection,

@@ -3,7 +3,6 @@
 import { defaultRaftOptions, validateRaftOptions } from "../core/options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { randomId, systemRandom } from "../util/random.ts";
-import { spreadGroupsIn } from "../util/spread-options.ts";
 import {
   anyFunction,
   anything,
@@ -18,6 +17,7 @@ import {
   listOf,
   must,
   oneOf,
+  spreadGroupsIn,
   throwIfInvalid,
   validateOptions,
   withDefaults,
@@ -29,9 +29,8 @@ import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger } from "../interfaces/logger.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import type { LeaderTask } from "../interfaces/leader-task.ts";
+import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
 import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
-import type { StateMachine } from "../interfaces/state-machine.ts";
 import { throttled } from "./log-throttle.ts";
 
 /**

@@ -10,7 +10,7 @@ import type { Proposed, Refusal } from "../core/ready.ts";
 import type { Entry, LogIndex, Term } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
 import type { NodeLimits } from "./options.ts";
 
 /** Takes the place of a command that was withdrawn. */

@@ -9,9 +9,8 @@
 import type { Input, ReadOutcome } from "../core/ready.ts";
 import type { LogIndex } from "../core/types.ts";
 import { isRaftError, messageOf, rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
-import type { LeaderHint } from "../errors.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import type { LeaderHint, RaftError } from "../errors.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import { Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";

@@ -17,7 +17,7 @@ import type { LogIndex } from "../core/types.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { clockMethods } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
-import type { CompletionHandler } from "../interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
 import { anyFunction, checkOptions, hasMethods, integer } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";

@@ -5,9 +5,14 @@ import type { Clock } from "../interfaces/clock.ts";
 import { stateMachineMethods } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
-import { checkOptions, hasMethods, integer, throwIfInvalid } from "../util/check-options.ts";
+import {
+  checkOptions,
+  hasMethods,
+  integer,
+  spreadGroup,
+  throwIfInvalid,
+} from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { spreadGroup } from "../util/spread-options.ts";
 import { encodeResult } from "../protocol/encoded-result.ts";
 import { serveClient } from "./server.ts";
 import type { ClientHost } from "./server.ts";

@@ -1,10 +1,7 @@
-/** One table in a database. Changes since the last flush are in memory. */
+/** One table in a database. Changes since the last flush are in memory, and reads merge them with the records on the disk. */
 
 import type { KeyRange, Table, ValueCodec } from "../interfaces/tables.ts";
-import { Cache } from "./cache.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
-import { applyChanges, DELETED, mergeChanges } from "./merge.ts";
-import type { Change, Entry } from "./merge.ts";
 import { decodeKey, encodeKey } from "./records.ts";
 import type { TableRecord } from "./records.ts";
 
@@ -20,8 +17,18 @@ const LARGE_BYTES = 1024;
 /** Maximum number of keys that are remembered because `get` has not found them. */
 const MAX_NOT_FOUND = 1_000;
 
+/** Number of changes that are applied at a time. */
+const PAGE_ENTRIES = 256;
+
+/** Takes the place of a value that was deleted. */
+export const DELETED: unique symbol = Symbol("deleted");
+
+export type Entry<Value> = readonly [key: string, value: Value];
+
+export type Change<Value> = Entry<Value | typeof DELETED>;
+
 /** Reads the records of one table in the database. Keys are encoded. */
-export interface StoredTable {
+interface StoredTable {
   get(key: string): Uint8Array | undefined;
   pages(range: KeyRange): AsyncIterable<readonly TableRecord[]>;
   /** Lets the event loop handle other events. */
@@ -149,4 +156,115 @@ export class DurableTable<Value> implements Table<Value> {
 
 function orderOf({ reverse = false }: KeyRange): (left: string, right: string) => boolean {
   return reverse ? (left, right) => left > right : (left, right) => left < right;
+}
+
+/**
+ * Merges two sorted sources. If both contain a key, that of `newer` counts. `precedes` says whether a key comes before another
+ * one in both sources.
+ */
+function* mergeChanges<Value>(
+  newer: Iterator<Change<Value>>,
+  older: Iterable<Change<Value>>,
+  precedes: (left: string, right: string) => boolean,
+): Generator<Change<Value>> {
+  let next = newer.next();
+  for (const entry of older) {
+    while (next.done !== true && precedes(next.value[0], entry[0])) {
+      yield next.value;
+      next = newer.next();
+    }
+    if (next.done === true || next.value[0] !== entry[0]) yield entry;
+  }
+  for (; next.done !== true; next = newer.next()) yield next.value;
+}
+
+/**
+ * Applies sorted changes to the sorted entries in `pages`. Yields pages of limited size, at least one. Calls `pause` after a limited
+ * number of changes, because these take no time to arrive: without it, many of them would hold up the event loop.
+ */
+export async function* applyChanges<Value>(
+  changes: Iterator<Change<Value>>,
+  pages: AsyncIterable<readonly Entry<Value>[]>,
+  precedes: (left: string, right: string) => boolean,
+  pause: () => Promise<void>,
+): AsyncGenerator<readonly Entry<Value>[]> {
+  let page: Entry<Value>[] = [];
+  let applied = 0;
+  let next = changes.next();
+  const isBefore = (key: string | undefined): boolean =>
+    next.done !== true && (key === undefined || precedes(next.value[0], key));
+  const applyBefore = async function* (key?: string): AsyncGenerator<readonly Entry<Value>[]> {
+    for (; next.done !== true && isBefore(key); next = changes.next()) {
+      const [changed, value] = next.value;
+      if (value !== DELETED) page.push([changed, value]);
+      applied += 1;
+      if (applied % PAGE_ENTRIES !== 0) continue;
+      yield page;
+      page = [];
+      await pause();
+    }
+  };
+  for await (const stored of pages) {
+    for (const entry of stored) {
+      if (isBefore(entry[0])) yield* applyBefore(entry[0]);
+      if (next.done === true || next.value[0] !== entry[0]) page.push(entry);
+    }
+    yield page;
+    page = [];
+  }
+  yield* applyBefore();
+  yield page;
+}
+
+/** A bounded cache of values. It forgets values that were not used for a while. */
+class Cache<Value> {
+  readonly #maxBytes: number;
+  /** Values that were used since the last time that this map was full. */
+  #recent = new Map<string, Sized<Value>>();
+  #recentBytes = 0;
+  /** The values before those. They are forgotten when `#recent` is full again. */
+  #former = new Map<string, Sized<Value>>();
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get(key: string): Value | undefined {
+    const recent = this.#recent.get(key);
+    if (recent !== undefined) return recent.value;
+    const former = this.#former.get(key);
+    if (former !== undefined) this.add(key, former.value, former.bytes);
+    return former?.value;
+  }
+
+  /** Adds a value that takes up about `bytes` in memory. */
+  add(key: string, value: Value, bytes: number): void {
+    this.#recentBytes += bytes;
+    if (2 * this.#recentBytes > this.#maxBytes) {
+      this.#former = this.#recent;
+      this.#recent = new Map();
+      this.#recentBytes = bytes;
+    }
+    this.#recent.set(key, { value, bytes });
+  }
+
+  /** Returns the size of the value in bytes, or 0 if the cache did not have it. */
+  delete(key: string): number {
+    const found = this.#recent.get(key) ?? this.#former.get(key);
+    if (found === undefined) return 0;
+    this.#recent.delete(key);
+    this.#former.delete(key);
+    return found.bytes;
+  }
+
+  clear(): void {
+    this.#recent = new Map();
+    this.#former = new Map();
+    this.#recentBytes = 0;
+  }
+}
+
+interface Sized<Value> {
+  readonly value: Value;
+  readonly bytes: number;
 }

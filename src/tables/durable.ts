@@ -21,9 +21,8 @@ import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { readingSnapshot } from "../codec/snapshot-stream.ts";
-import { DurableTable } from "./durable-table.ts";
-import { applyChanges, DELETED } from "./merge.ts";
-import type { Change } from "./merge.ts";
+import { applyChanges, DELETED, DurableTable } from "./durable-table.ts";
+import type { Change } from "./durable-table.ts";
 import {
   checkTableName,
   compareTables,
@@ -33,8 +32,7 @@ import {
   splitPath,
   unknownTable,
 } from "./records.ts";
-import type { TableRecord } from "./records.ts";
-import type { TableChange, TableStore } from "./table-store.ts";
+import type { TableChange, TableRecord, TableStore } from "./records.ts";
 
 const VERSION = 2;
 /** Estimated size in bytes of a deleted record in memory. Other small changes come with a command of at least this size. */

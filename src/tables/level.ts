@@ -8,12 +8,10 @@ import type { Tables } from "../interfaces/tables.ts";
 import { folderPath, throwIfInvalid } from "../util/check-options.ts";
 import { PRIVATE_FOLDER } from "../util/folders.ts";
 import { durableTables } from "./durable.ts";
-import { levelFailure, openLevel } from "./level-database.ts";
+import { isLog, levelFailure, openLevel } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
-import { isLog } from "./level-files.ts";
 import { Garbage } from "./level-garbage.ts";
-import type { TableRecord } from "./records.ts";
-import type { StoreKeys, TableChange, TableStore } from "./table-store.ts";
+import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
 const OPTIONS = { keyEncoding: "utf8", valueEncoding: "view" } as const;
 

@@ -2,8 +2,6 @@
 
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { readingSnapshot } from "../codec/snapshot-stream.ts";
-import { entriesIn, newLayer } from "./layer.ts";
-import type { Layer } from "./layer.ts";
 import {
   checkTableName,
   compareTables,
@@ -15,9 +13,14 @@ import {
   unknownTable,
 } from "./records.ts";
 import type { TableRecord } from "./records.ts";
+import { SortedMap } from "../util/sorted-map.ts";
+import { compareText } from "../codec/text.ts";
 
 /** Number of records that a snapshot encodes at a time. */
 const PAGE_RECORDS = 256;
+
+/** A sorted map in memory. A copy takes constant time, because it shares all parts that do not change later. */
+export type Layer<Value> = SortedMap<string, Value>;
 
 /** Returns new, empty tables in memory. */
 export function memoryTables(): Tables {
@@ -97,4 +100,21 @@ function* pagesOf(
     }
   }
   yield page;
+}
+
+export function newLayer<Value>(): Layer<Value> {
+  return new SortedMap<string, Value>(undefined, compareText);
+}
+
+/** Iterates over a range. The layer must not change in the meantime. */
+export function* entriesIn<Value>(
+  layer: Layer<Value>,
+  { start, end, reverse = false }: KeyRange,
+): Generator<readonly [string, Value]> {
+  const entries = reverse ? layer.entriesReversed(end, undefined, true) : layer.entries(start);
+  for (const entry of entries) {
+    const [key] = entry;
+    if (reverse ? start !== undefined && key < start : end !== undefined && key >= end) return;
+    yield entry;
+  }
 }

@@ -16,7 +16,7 @@ import type {
   PeerRefusal,
   Transport,
 } from "../interfaces/transport.ts";
-import { CONFIGURATION, command, EVERY_BYTE, reconfiguration, snapshotAt } from "./samples.ts";
+import { CONFIGURATION, command, EVERY_BYTE, reconfiguration, snapshotAt } from "./conformance.ts";
 
 /** Creates the transports and client links of one case. They share a network of their own. */
 export interface TransportHarness {

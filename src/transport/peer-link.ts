@@ -9,7 +9,7 @@ import { RaftError } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { FRAME_HEADER_BYTES, frameOf } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
-import type { LogOnce } from "./log-once.ts";
+import type { LogOnce } from "./peers.ts";
 import { decodeMessage, encodeMessage, isBulk } from "./messages.ts";
 import { KEEP_ALIVE_MS, PEER_LIMITS } from "./tcp-limits.ts";
 import type {

@@ -23,19 +23,17 @@ import type { NodeId } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { checkOptions, hostAndPort, integer, trueOrFalse } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { type Origin, placeToTake } from "./client-places.ts";
+import { placeToTake, TcpServer, type Origin } from "./tcp-server.ts";
 import { abortWith, dial } from "./dial.ts";
 import { FrameSocket } from "./frame-socket.ts";
 import { answerHandshake, greetAs, refuse, type Refused, welcome } from "./handshake.ts";
-import { LogOnce } from "./log-once.ts";
+import { LogOnce, nameIn } from "./peers.ts";
 import { isBulk } from "./messages.ts";
-import { type Introduced, PeerLink, type TcpContext } from "./peer-link.ts";
-import { nameIn } from "./peers.ts";
+import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
 import { TcpConnection } from "./tcp-connection.ts";
-import { type ConnectionLimits, connectionLimits } from "./tcp-limits.ts";
+import { connectionLimits, type ConnectionLimits } from "./tcp-limits.ts";
 import { TcpPeer } from "./tcp-peer.ts";
-import { TcpServer } from "./tcp-server.ts";
-import { secureContextFrom, type TlsOptions, tlsRule } from "./tls.ts";
+import { secureContextFrom, tlsRule, type TlsOptions } from "./tls.ts";
 import type {
   Peer,
   PeerIdentity,

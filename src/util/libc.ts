@@ -4,6 +4,10 @@ import { createRequire } from "node:module";
 import type koffiModule from "koffi";
 import { cannotLoad } from "../errors.ts";
 
+/** Parameter of mallopt(3) and its value when a process starts. */
+const M_TRIM_THRESHOLD = -1;
+const TRIM_THRESHOLD_BYTES = 128 * 1024;
+
 /**
  * Calls the function with this declaration. Returns 0 if it succeeds, otherwise the error number (errno). The module `koffi`
  * is loaded at the first call, because clients do not need it. Throws `RAFT_UNSUPPORTED` if that fails.
@@ -18,5 +22,19 @@ function loadKoffi(): typeof koffiModule {
     return createRequire(import.meta.url)("koffi") as typeof koffiModule;
   } catch (cause) {
     throw cannotLoad("koffi", cause);
+  }
+}
+
+/**
+ * Makes the C library return freed memory to the operating system. By default, glibc keeps more and more of it, because it raises its
+ * limits whenever a large buffer is freed, such as a batch of LevelDB. Setting a limit once turns this off. Does nothing with other
+ * C libraries.
+ */
+export function returnFreedMemory(): void {
+  if (process.platform !== "linux") return;
+  try {
+    callLibc("int mallopt(int, int)", M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES);
+  } catch {
+    // This C library has no `mallopt`.
   }
 }

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import { withClients } from "../../src/server/with-clients.ts";
 import type { RaftError } from "../../src/errors.ts";
-import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../../src/interfaces/results.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Entry } from "../../src/core/types.ts";
 import { RaftError } from "../../src/errors.ts";
-import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../../src/interfaces/results.ts";
 import { defaultNodeLimits } from "../../src/node/options.ts";
 import type { NodeLimits } from "../../src/node/options.ts";
 import { Proposals } from "../../src/node/proposals.ts";

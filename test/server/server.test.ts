@@ -11,7 +11,7 @@ import { statusFrom } from "../../src/protocol/status.ts";
 import type { RemoteStatus } from "../../src/protocol/status.ts";
 import type { ClientRequest } from "../../src/protocol/requests.ts";
 import { requestFrame } from "../kv/support/request-frame.ts";
-import type { CompletionHandler } from "../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../../src/interfaces/results.ts";
 import type { ConnectionHandler } from "../../src/interfaces/transport.ts";
 import { FakeConnection } from "../kv/support/fake-cluster.ts";
 import { ManualClock } from "../kv/support/manual-clock.ts";

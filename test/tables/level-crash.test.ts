@@ -1,5 +1,5 @@
 /**
- * Tests that `level` keeps the promises of `TableStore` (see `src/tables/table-store.ts`): after a process was
+ * Tests that `level` keeps the promises of `TableStore` (see `src/tables/records.ts`): after a process was
  * killed during a write, after a power failure has truncated its journal, and after any bit has flipped.
  */
 

@@ -3,7 +3,7 @@
 import { RaftError } from "../../src/errors.ts";
 import type { ValueCodec } from "../../src/interfaces/tables.ts";
 import { decode, encode } from "../../src/codec/msgpack.ts";
-import type { TableStore } from "../../src/tables/table-store.ts";
+import type { TableStore } from "../../src/tables/records.ts";
 import { TableRecords } from "../../sim/disk/table-records.ts";
 
 /** Outlives its stores. */

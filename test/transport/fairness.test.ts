@@ -3,7 +3,7 @@
 import type { Socket } from "node:net";
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { type Place, placeToTake } from "../../src/transport/client-places.ts";
+import { type Place, placeToTake } from "../../src/transport/tcp-server.ts";
 import { WaitingRoom } from "../../src/transport/waiting-room.ts";
 import { ManualClock } from "./manual-clock.ts";
 

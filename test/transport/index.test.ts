@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { isRaftError } from "../../src/errors.ts";
 import { decodeMessage, encodeMessage } from "../../src/transport/index.ts";
 import type { PeerMessage } from "../../src/transport/index.ts";
-import { plain } from "../../src/testing/samples.ts";
+import { plain } from "../../src/testing/conformance.ts";
 import { messagesOfEveryType } from "../../src/testing/transport-world.ts";
 
 test("quorate/transport encodes and decodes every type of message, and refuses other bytes", () => {

@@ -6,7 +6,7 @@ import { encodedSize } from "../../src/codec/log-entries.ts";
 import { frameOf, FrameParser } from "../../src/transport/frame.ts";
 import { decodeMessage, encodeMessage, isBulk } from "../../src/transport/messages.ts";
 import type { PeerMessage } from "../../src/interfaces/transport.ts";
-import { plain } from "../../src/testing/samples.ts";
+import { plain } from "../../src/testing/conformance.ts";
 import { codeOf } from "./fixtures.ts";
 
 const integer = fc.maxSafeNat();

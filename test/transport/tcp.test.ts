@@ -4,7 +4,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
-import { command } from "../../src/testing/samples.ts";
+import { command } from "../../src/testing/conformance.ts";
 import { heartbeat } from "../../src/testing/transport-world.ts";
 import { frameOf, FrameParser } from "../../src/transport/frame.ts";
 import { encodeMessage, WIRE_VERSION } from "../../src/transport/messages.ts";

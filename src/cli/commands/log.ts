@@ -11,7 +11,7 @@ import { inspectCommand, STORE_NAME } from "../../kv/index.ts";
 import { decodeSessionCommand } from "../../protocol/session-command.ts";
 import { LogInspection } from "../../storage/log/inspection.ts";
 import type { Damage } from "../../storage/log/inspection.ts";
-import { readOnlyFolder } from "../../storage/log/read-only-folder.ts";
+import { readOnlyFolder } from "../../storage/log/file-folder.ts";
 import { isObject } from "../../util/check-options.ts";
 import { integerOption } from "../arguments.ts";
 import { assertNotHalfReplaced, hasData } from "../data-folder/data-folder.ts";

@@ -18,8 +18,7 @@ import { fileStorage } from "../../storage/file-storage.ts";
 import type { FileStorageOptions } from "../../storage/file-storage.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
 import type { TcpTransportOptions } from "../../transport/tcp.ts";
-import { returnFreedMemory } from "../../util/free-memory.ts";
-import { callLibc } from "../../util/libc.ts";
+import { callLibc, returnFreedMemory } from "../../util/libc.ts";
 import {
   addresses,
   clusterIdOption,

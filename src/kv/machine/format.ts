@@ -7,7 +7,7 @@
  */
 
 import { RaftError } from "../../errors.ts";
-import type { LedCluster } from "../../interfaces/leader-task.ts";
+import type { LedCluster } from "../../interfaces/state-machine.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
 import { decode, encode, naturalFrom } from "../../codec/msgpack.ts";
 import type { KvCommand } from "../protocol/commands.ts";

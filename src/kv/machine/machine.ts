@@ -6,11 +6,11 @@
 import type { LogIndex } from "../../core/types.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Clock } from "../../interfaces/clock.ts";
-import type { LedCluster } from "../../interfaces/leader-task.ts";
 import type {
   AppliedCommand,
   DurableState,
   FullDiskAdvice,
+  LedCluster,
   StateMachine,
 } from "../../interfaces/state-machine.ts";
 import type { Tables } from "../../interfaces/tables.ts";

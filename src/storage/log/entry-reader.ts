@@ -5,8 +5,7 @@ import { messageOf, RaftError } from "../../errors.ts";
 import type { EntryRange } from "../../interfaces/storage.ts";
 import { decodeEntries, encodedSize, verifyChecksums } from "../../codec/log-entries.ts";
 import { verify } from "../checks.ts";
-import type { EntryPlace } from "./entry-places.ts";
-import type { LogState } from "./log-state.ts";
+import type { EntryPlace, LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 
 /**

@@ -6,10 +6,8 @@ import type { FileHandle } from "node:fs/promises";
 import { join, resolve as absolute } from "node:path";
 import { RaftError, storageFailure } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
-import { lockFolder } from "../../util/folder-lock.ts";
-import { createFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
+import { createFolder, lockFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
 import type { DiskGauge, LogFile, LogFolder } from "./folder.ts";
-import { WritePace } from "./write-pace.ts";
 
 /**
  * With this flag, a write is also a sync, without a second task for another thread. Used only on Linux, where it is known to do
@@ -21,7 +19,7 @@ const SYNCED = process.platform === "linux" ? constants.O_DSYNC : 0;
 const ZEROS = 1024 * 1024;
 
 /** The subfolder with the segments and snapshots. Its name is a part of the names of its files. */
-export const LOG = "log";
+const LOG = "log";
 
 export class FileFolder implements LogFolder {
   readonly gauge: DiskGauge;
@@ -109,12 +107,47 @@ export class FileFolder implements LogFolder {
   }
 }
 
+/**
+ * Returns the files of a stopped member, for programs that must not change them. They can be on a read-only file system. Changes
+ * have no effect, so that a log can be opened as at the start of its member. `open` rejects with `RAFT_LOCKED` while a member uses
+ * the folder.
+ */
+export function readOnlyFolder(path: string): LogFolder {
+  let unlock: (() => void) | undefined;
+  return {
+    open: async () => {
+      unlock = lockFolder(join(path, LOG), "existing");
+      if (unlock === undefined)
+        throw new RaftError("RAFT_LOCKED", `${path} is in use: stop the member first`);
+    },
+    list: () => new FileFolder(path, { inlineWrites: false }).list(),
+    openFile: async (name) => {
+      const file = await open(join(path, name), "r");
+      return {
+        size: (await file.stat()).size,
+        write: ignore,
+        read: (position, length) => read(file, position, length),
+        close: () => file.close(),
+      };
+    },
+    create: ignore,
+    rename: ignore,
+    remove: ignore,
+    sync: ignore,
+    close: async () => {
+      unlock?.();
+      unlock = undefined;
+    },
+  };
+}
+
+async function ignore(): Promise<void> {}
+
+/** Maximum size of a synchronous write in bytes. A longer one would block the event loop for too long. */
+const MAX_INLINE_BYTES = 1024;
+
 /** Reads `length` bytes, or fewer if the file ends before. */
-export async function read(
-  file: FileHandle,
-  position: number,
-  length: number,
-): Promise<Uint8Array> {
+async function read(file: FileHandle, position: number, length: number): Promise<Uint8Array> {
   const bytes = Buffer.allocUnsafeSlow(length);
   for (let at = 0; at < length;) {
     const { bytesRead } = await file.read(bytes, at, length - at, position + at);
@@ -168,4 +201,40 @@ async function sizeOfFolder(path: string): Promise<number> {
 async function sizeOf(path: string): Promise<number> {
   const found = await stat(path).catch(() => undefined);
   return found?.size ?? 0;
+}
+
+/** Maximum duration of a fast write in milliseconds. */
+const SLOW_MS = 0.5;
+/** Maximum duration of a pause after a slow write, as a multiple of the duration of that write. */
+const MAX_PAUSE_FACTOR = 128;
+
+/**
+ * Decides which writes are synchronous. They block the event loop, but a small write to a fast disk takes less time than
+ * passing it to another thread.
+ *
+ * Synchronous writes to a disk that is always slow block the event loop for less than 1 % of the time.
+ */
+export class WritePace {
+  #notBefore = -Infinity;
+  /**
+   * After a slow write, other threads do the next writes for this many times its duration. The factor doubles with each slow
+   * write, and halves with each fast one.
+   */
+  #pauseFactor = 1;
+
+  /** Whether a write of `bytes` at `now`, in milliseconds, is synchronous. */
+  isInline(bytes: number, now: number): boolean {
+    return bytes <= MAX_INLINE_BYTES && now >= this.#notBefore;
+  }
+
+  /** Must be called after each synchronous write. */
+  onWritten(start: number, end: number): void {
+    const duration = end - start;
+    if (duration <= SLOW_MS) {
+      this.#pauseFactor = Math.max(1, this.#pauseFactor / 2);
+      return;
+    }
+    this.#pauseFactor = Math.min(MAX_PAUSE_FACTOR, this.#pauseFactor * 2);
+    this.#notBefore = end + duration * this.#pauseFactor;
+  }
 }

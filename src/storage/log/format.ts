@@ -8,6 +8,8 @@
  *
  * The first checksum of a record covers its other numbers, and starts with the checksum of the segment's header. So records
  * that a reused file had before are not valid, and the start of a record can be recognized without reading the rest.
+ *
+ * Each write makes one `Change`, and a record has one or more.
  */
 
 import { crc32 } from "node:zlib";
@@ -15,7 +17,15 @@ import { RaftError } from "../../errors.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "./block.ts";
-import type { Change } from "./changes.ts";
+import type { FoundingRecord } from "../../core/founding.ts";
+import type {
+  EntryId,
+  HardState,
+  LoggedConfiguration,
+  LogIndex,
+  SnapshotMeta,
+  TermRun,
+} from "../../core/types.ts";
 
 /** The header has a page of its own, so that no later write touches it. */
 export const HEADER_BYTES = 4096;
@@ -35,6 +45,42 @@ export interface SegmentHeader {
   readonly storeId: string;
   /** Name of the state machine. `undefined` if it has none. */
   readonly stateMachine: string | undefined;
+}
+
+/** The current snapshot, and the file with its chunks. */
+export interface SnapshotMark {
+  readonly meta: SnapshotMeta;
+  /** Number of the file, or 0 if the snapshot has no chunks. */
+  readonly number: number;
+  readonly chunks: number;
+}
+
+/** Everything that a start needs to know about the log besides its entries. */
+export interface Checkpoint {
+  readonly hardState: HardState;
+  readonly founding: FoundingRecord | undefined;
+  readonly snapshot: SnapshotMark;
+  readonly compacted: EntryId;
+  readonly lastIndex: LogIndex;
+  /** The terms of the entries after `compacted`. */
+  readonly runs: readonly TermRun[];
+  /** The configurations after the snapshot. */
+  readonly configurations: readonly LoggedConfiguration[];
+}
+
+/** A change of the log. Its parts take effect in this order. */
+export interface Change {
+  /** Repeats the state at the start of each segment, because earlier segments can be removed. */
+  readonly checkpoint?: Checkpoint | undefined;
+  readonly founding?: FoundingRecord | undefined;
+  /** Removes the entries at this index and above. */
+  readonly truncateFrom?: LogIndex | undefined;
+  readonly snapshot?: SnapshotMark | undefined;
+  /** Entries to append, encoded one after the other. */
+  readonly entries?: Uint8Array | undefined;
+  /** Forgets the entries up to and including this one. */
+  readonly compactTo?: EntryId | undefined;
+  readonly hardState?: HardState | undefined;
 }
 
 export function encodeHeader(header: SegmentHeader): Uint8Array {

@@ -6,11 +6,10 @@
 import type { Entry, LogIndex } from "../../core/types.ts";
 import { messageOf, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
-import type { Change } from "./changes.ts";
+import type { Change, FoundRecord, SegmentHeader } from "./format.ts";
 import { entriesIn } from "./entry-reader.ts";
 import type { LogFolder } from "./folder.ts";
-import type { FoundRecord, SegmentHeader } from "./format.ts";
-import { Guard, GUARD } from "./guard.ts";
+import { GUARD, Guard } from "./guard.ts";
 import { LogState } from "./log-state.ts";
 import { LogReader, recoverLog } from "./recovery.ts";
 import { SLOT_BYTES, snapshotName, Snapshots } from "./snapshots.ts";

@@ -6,7 +6,7 @@
 import type { ClientHost } from "../../../src/server/server.ts";
 import type { RemoteStatus } from "../../../src/protocol/status.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
-import type { CompletionHandler } from "../../../src/interfaces/completion-handler.ts";
+import type { CompletionHandler } from "../../../src/interfaces/results.ts";
 import type {
   ClientLink,
   Connection,
