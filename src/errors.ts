@@ -129,6 +129,9 @@ export function storageFailure(cause: unknown, what: string): RaftError {
 
 /** Returns the error for a package with native code that cannot be loaded. */
 export function cannotLoad(name: string, cause: unknown): RaftError {
+  // The package is there, and a later attempt can succeed.
+  if (/too many open files/i.test(messageOf(cause)))
+    return storageFailure(cause, `cannot load the package ${name}`);
   const advice = "permission" in process ? PERMISSION_ADVICE : BUNDLE_ADVICE;
   const text = `cannot load the package ${name}, which a member needs for its data folder. ${advice}`;
   return new RaftError("RAFT_UNSUPPORTED", text, { cause });

@@ -14,18 +14,20 @@ import { encode } from "../codec/msgpack.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { Endpoints } from "./endpoints.ts";
-import { wrongStateMachine } from "./known-cluster.ts";
+import { TimelineCheck, wrongStateMachine } from "./known-cluster.ts";
 import type { KnownCluster } from "./known-cluster.ts";
 import { statusFrom } from "../protocol/status.ts";
 import type { CallOptions, ClientSettings } from "./options.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import {
+  adviceOn,
   isForAnyNode,
   isForStateMachine,
   isUnsettled,
   isUrgent,
   Operation,
   ReadRequest,
+  retryDelay,
 } from "./operation.ts";
 import type { OperationRequest, RequestOwner } from "./operation.ts";
 import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "../protocol/responses.ts";
@@ -37,11 +39,9 @@ import type {
 } from "../protocol/responses.ts";
 import { bodyBytes } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
-import { adviceOn, retryDelay } from "./retry-policy.ts";
-import { SessionManager } from "./session-manager.ts";
+import { SessionManager } from "./session.ts";
 import { sessionResultFrom } from "../protocol/session-result.ts";
 import type { RefusalReason } from "../protocol/session-result.ts";
-import { TimelineCheck } from "./timeline-check.ts";
 
 /**
  * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they

@@ -8,7 +8,7 @@
  *
  * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
  * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
- * The node also says how far its log has got, at the start and before the responses that show more of it (`timeline-check.ts`).
+ * The node also says how far its log has got, at the start and before the responses that show more of it (`client/known-cluster.ts`).
  *
  * The two sides can have different builds. Later ones can add fields to what a node says about itself and about the cluster: a
  * client ignores those that it does not know.

@@ -24,17 +24,15 @@ import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { membersToArray, statusToArray } from "../protocol/status.ts";
-import { runMemberRequest } from "./member-calls.ts";
-import type { MemberHost } from "./member-calls.ts";
 import { memberRequestFrom } from "../protocol/member-requests.ts";
-import { PatientCommands } from "./patient-commands.ts";
 import { encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
 import { decodeRequests } from "../protocol/requests.ts";
 import type { ClientRequest, ReadType } from "../protocol/requests.ts";
 import type { Timeline } from "./timeline.ts";
-import { TrafficMeter } from "./traffic.ts";
-import type { Traffic } from "../protocol/status.ts";
+import type { RemoteStatus, Traffic } from "../protocol/status.ts";
+import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type { MemberRequest } from "../protocol/member-requests.ts";
 
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
@@ -498,4 +496,126 @@ function trafficOf({ writes, reads }: SharedState): Traffic {
 function failureOf(cause: unknown): RaftError {
   if (isRaftError(cause)) return cause;
   return rejection("RAFT_QUERY_FAILED", `cannot read the state: ${messageOf(cause)}`, { cause });
+}
+
+/** The methods of a node that change members. */
+interface MemberHost {
+  changeMembers(
+    change: MemberChange,
+    options: { signal: AbortSignal; repeated: boolean },
+  ): Promise<MembersChanged>;
+  cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
+  transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
+  ready(options: { signal: AbortSignal }): Promise<void>;
+  status(): RemoteStatus;
+}
+
+/** Resolves with the members after the request. Rejects with the error of the node. A change that has begun goes on after `signal`. */
+async function runMemberRequest(
+  host: MemberHost,
+  request: MemberRequest,
+  signal: AbortSignal,
+): Promise<MembersChanged> {
+  switch (request.type) {
+    case "change":
+      return host.changeMembers(request.change as MemberChange, {
+        signal,
+        repeated: request.repeated,
+      });
+    case "cancel":
+      return host.cancelMemberChange({ signal });
+    case "ready":
+      await host.ready({ signal });
+      break;
+    case "transfer": {
+      const { target, from } = request;
+      const { id, role } = host.status();
+      const hasChanged = target === undefined && role === "leader" && id !== from;
+      if (!hasChanged) await host.transferLeadership(target, { signal });
+    }
+  }
+  const { lastApplied: index, members } = host.status();
+  return { index, members };
+}
+
+/** Maximum time in milliseconds that a command waits. */
+const MAX_WAIT_MS = 20;
+
+/**
+ * Delays commands that are not urgent until another one arrives, so that both are written to the log together. Each write costs every
+ * member much more than another command in the same write.
+ */
+class PatientCommands {
+  readonly #clock: Clock;
+  #waiting: (() => void)[] = [];
+  #timer: Timer | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Calls `submit` at the next `submitAll`, or after a short time. */
+  add(submit: () => void): void {
+    this.#waiting.push(submit);
+    this.#timer ??= this.#clock.setTimer(MAX_WAIT_MS, () => this.submitAll());
+  }
+
+  /** Must be called with each command that does not wait. */
+  submitAll(): void {
+    if (this.#waiting.length === 0) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const submit of waiting) submit();
+  }
+}
+
+/** Measures requests of one kind without a record for each of them: adds up the time for which each number of them was unanswered. */
+class TrafficMeter {
+  readonly #clock: Clock;
+  #answered = 0;
+  #totalMs = 0;
+  #unanswered = 0;
+  #since = 0;
+  /** Whether `#addTime` has read the clock since the running code began. */
+  #isCurrent = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get answered(): number {
+    return this.#answered;
+  }
+
+  get totalMs(): number {
+    this.#addTime();
+    return this.#totalMs;
+  }
+
+  onRequest(): void {
+    this.#addTime();
+    this.#unanswered += 1;
+  }
+
+  onAnswer(): void {
+    this.onFailure();
+    this.#answered += 1;
+  }
+
+  onFailure(): void {
+    this.#addTime();
+    this.#unanswered -= 1;
+  }
+
+  /** Reads the clock once for all requests of a frame, and once for all answers that are given together. */
+  #addTime(): void {
+    if (this.#isCurrent) return;
+    this.#isCurrent = true;
+    this.#clock.soon(() => (this.#isCurrent = false));
+    const now = this.#clock.now();
+    this.#totalMs += this.#unanswered * (now - this.#since);
+    this.#since = now;
+  }
 }

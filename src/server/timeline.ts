@@ -1,7 +1,7 @@
 /**
  * Marks that tell the log of a cluster from another one with the same beginning. If all members are started from older copies of their
  * data, the cluster keeps its id, but uses log indexes and even terms a second time. Clients notice this by the marks
- * (`timeline-check.ts`).
+ * (`client/known-cluster.ts`).
  *
  * Such a second timeline always begins with a new term, because its leader has just been started. So it is enough to mark the first
  * commands of each term with a hash of their content and cluster time. The marks are replicated state, and outlast the log entries.

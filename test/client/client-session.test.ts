@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { ClientSession } from "../../src/client/client-session.ts";
+import { ClientSession } from "../../src/client/session.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../../src/protocol/session-command.ts";
 
 test("the lowest outstanding number is the lowest unfinished one, or the next one if all are finished", () => {

@@ -5,7 +5,7 @@
 
 import { callRules } from "../../client/calls.ts";
 import type { CallOptions, ClientSettings } from "../../client/options.ts";
-import { retryDelay } from "../../client/retry-policy.ts";
+import { retryDelay } from "../../client/operation.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";

@@ -5,8 +5,14 @@
 
 import type { LogIndex } from "../core/types.ts";
 import { randomBits } from "../util/random.ts";
-import { ClientSession } from "./client-session.ts";
-import type { Operation } from "./operation.ts";
+import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/session-command.ts";
+
+/** A write, as its session sees it. */
+interface SessionWrite {
+  session: ClientSession | undefined;
+  sequence: number;
+  readonly maybeApplied: boolean;
+}
 
 export class SessionManager {
   readonly #random: () => number;
@@ -45,7 +51,7 @@ export class SessionManager {
   }
 
   /** A member does not know the session of this write. */
-  onExpired({ session }: Operation): void {
+  onExpired({ session }: SessionWrite): void {
     if (session === this.#session) this.#session = undefined;
   }
 
@@ -54,7 +60,7 @@ export class SessionManager {
    * room in it. Returns `"lost"` if the session has expired and an earlier copy may have been executed: the members
    * would not recognize a copy in a new session, so the write could be applied twice.
    */
-  sessionFor(operation: Operation): ClientSession | "wait" | "lost" {
+  sessionFor(operation: SessionWrite): ClientSession | "wait" | "lost" {
     const session = this.#session;
     if (operation.session !== undefined) {
       if (operation.session === session) return session;
@@ -65,5 +71,51 @@ export class SessionManager {
     operation.session = session;
     operation.sequence = sequence;
     return session;
+  }
+}
+
+/**
+ * The client's side of a session (section 6.3 of the thesis). Assigns sequence numbers to commands and tracks which
+ * commands are unfinished. The members can forget the results of all others.
+ */
+export class ClientSession {
+  readonly id: LogIndex;
+  /** The random key with which the session was opened. */
+  readonly key: bigint;
+  #next = 1;
+  /** Lowest unfinished number. Equal to `#next` if all commands are finished. */
+  #lowest = 1;
+  /** Finished numbers above `#lowest`. There are few, because answers arrive roughly in order. */
+  readonly #finished = new Set<number>();
+
+  constructor(id: LogIndex, key: bigint) {
+    this.id = id;
+    this.key = key;
+  }
+
+  /** The lowest number of an unfinished command. If all commands are finished, this is the number of the next one. */
+  get lowestOutstanding(): number {
+    return this.#lowest;
+  }
+
+  /**
+   * Returns the number for a new command. Returns `undefined` if it would be too far above the lowest outstanding
+   * number: members keep only `DEFAULT_RESULTS_PER_SESSION` results.
+   */
+  start(): number | undefined {
+    if (this.#next - this.#lowest >= DEFAULT_RESULTS_PER_SESSION) return undefined;
+    const sequence = this.#next;
+    this.#next += 1;
+    return sequence;
+  }
+
+  /** Marks a command as finished, whether it succeeded or failed. */
+  finish(sequence: number): void {
+    if (sequence !== this.#lowest) {
+      this.#finished.add(sequence);
+      return;
+    }
+    do this.#lowest += 1;
+    while (this.#finished.delete(this.#lowest));
   }
 }
