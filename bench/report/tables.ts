@@ -39,7 +39,7 @@ export function tableOf(figures: readonly Figure[]): Table {
   const others = [...new Set(figures.map(({ system }) => system))].filter(
     (system) => system !== "quorate",
   );
-  const rows = groupedBy(figures, ({ section, what }) => `${section} ${what}`)
+  const rows = groupedBy(figures, ({ section, what, load }) => `${section} ${what} ${load?.unit}`)
     .flatMap((group) => groupedBy(group, labelText))
     .map((row) => {
       const [ours, ...theirs] = ["quorate", ...others].map((name) => {
