@@ -51,8 +51,8 @@ export interface StateMachine<Result = unknown, Query = unknown, Answer = unknow
   /**
    * Returns the state at the moment of the call, in chunks of any size. Later commands are applied while the chunks are read.
    * The node requests the first chunk before it applies anything else, so a generator must capture the whole state before its
-   * first `yield`. The node stops reading if it is stopped or restores another snapshot; the generator may throw then. A backup
-   * can be read at the same time as another snapshot.
+   * first `yield`. The node stops reading if it is stopped or restores another snapshot; the generator may throw then. Several
+   * snapshots can be read at the same time: one for the disk, one for each member that is far behind, and a backup.
    */
   snapshot(): AsyncIterable<Uint8Array>;
   /** Replaces the whole state with a snapshot. The chunks have other sizes than those of `snapshot`. */

@@ -24,8 +24,8 @@ export interface SnapshotChunk {
 }
 
 /**
- * Asks for the next chunk, and thereby confirms all chunks before it. `next` is 0 if the receiver has lost them: the sender
- * then starts again. The sender stops if the snapshot has no such chunk.
+ * Asks for the next chunk, and thereby confirms all chunks before it. `next` is 0 if the receiver has lost them or does not
+ * need the snapshot: the sender then stops.
  */
 export interface SnapshotChunkResponse {
   readonly type: "SnapshotChunkResponse";

@@ -4,7 +4,6 @@ import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
 import type { NodeId } from "../core/types.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
-import type { ChunkSource } from "./snapshots/chunk-source.ts";
 import type { Settings } from "./options.ts";
 import type { Space } from "./space.ts";
 
@@ -18,8 +17,6 @@ export interface NodeContext extends Settings {
   readonly onPeer: (peer: PeerIdentity) => void;
   /** Returns the address that another member has given for itself, if it has. */
   readonly announcedAddress: (id: NodeId) => string | undefined;
-  /** Captures the current state as a snapshot. Resolves with `undefined` if the node stops or has no complete state. */
-  readonly captureState: () => Promise<ChunkSource | undefined>;
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */
   readonly track: (task: Promise<unknown>) => void;
 }

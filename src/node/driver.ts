@@ -30,9 +30,7 @@ import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Applier, storedEntries } from "./applier.ts";
 import type { ApplyResult } from "./applier.ts";
-import { Captures } from "./snapshots/captures.ts";
-import { CapturedChunks } from "./snapshots/chunk-source.ts";
-import type { ChunkSource } from "./snapshots/chunk-source.ts";
+import { BackupChunks } from "./snapshots/chunks.ts";
 import type { NodeContext } from "./context.ts";
 import { storageError } from "./failures.ts";
 import type { OpenedMember } from "./data.ts";
@@ -41,7 +39,7 @@ import { Inbox } from "./inbox.ts";
 import { Members } from "./members/members.ts";
 import type { Settings } from "./options.ts";
 import { Proposals, refusalError } from "./proposals.ts";
-import { Reads } from "./reads.ts";
+import { NO_QUERY, Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./space.ts";
@@ -66,8 +64,11 @@ export class Driver<Result, Query, Answer> {
   readonly #applier: Applier<Result>;
   readonly #founder: Founder;
   readonly #snapshots: Snapshots;
-  readonly #reads: Reads<unknown, unknown>;
-  readonly #captures: Captures;
+  readonly #reads: Reads<Query, Answer>;
+  /** The last backup. */
+  #backup: BackupChunks | undefined;
+  /** Whether the next backup waits for its read. */
+  #isBackupDue = false;
   /** Number of running asynchronous tasks. */
   #tasks = 0;
   #onIdle: (() => void) | undefined;
@@ -104,8 +105,7 @@ export class Driver<Result, Query, Answer> {
       hasRoomToRestore: () => this.#snapshots.hasRoomToRestore,
     });
     this.proposals = new Proposals(limits);
-    this.#captures = new Captures(stateMachine);
-    this.#reads = new Reads(this.#captures, limits.maxReads, {
+    this.#reads = new Reads(stateMachine, limits.maxReads, {
       onDamage: hooks.onFailure,
       // The reads are answered after each `apply` anyway.
       onWake: () => void (this.#applying || this.#wantTurn()),
@@ -117,7 +117,6 @@ export class Driver<Result, Query, Answer> {
       deliver: (message) => this.#deliver(message),
       onPeer: (peer) => this.onPeer(peer),
       announcedAddress: (id) => this.members.announcedAddress(id),
-      captureState: () => this.#captureState(),
       track: (task) => this.#track(task),
     };
     // A member that has joined a cluster has no list, but knows its own address.
@@ -185,14 +184,29 @@ export class Driver<Result, Query, Answer> {
     else read.handler.failed(read.requestId, refusal);
   }
 
-  /** Captures the state for a backup. */
-  async capture(): Promise<CapturedState> {
-    const submit = (read: Read<unknown, unknown>): void =>
-      this.submitRead(read as Read<Query, Answer>, "linearizable");
-    const { index, value: chunks } = await this.#captures.backup(submit);
-    const { currentTerm: term } = this.raft.state;
-    const stateMachine = this.#settings.stateMachineName;
-    return { stateMachine, index, term, time: this.#snapshots.appliedTime, chunks };
+  /** Captures the state for a backup. There is only one at a time, because a captured state takes up memory. */
+  capture(): Promise<CapturedState> {
+    return new Promise((resolve, reject) => {
+      if (this.#isBackupDue || this.#backup?.hasEnded === false)
+        throw rejection("RAFT_OVERLOADED", "this member already has a backup in progress");
+      this.#isBackupDue = true;
+      // A read without a query completes while the state machine is current and idle.
+      const completed = (_: number, index: LogIndex): void => {
+        const { stateMachine, stateMachineName } = this.#settings;
+        const chunks = new BackupChunks(stateMachine);
+        this.#backup = chunks;
+        this.#isBackupDue = false;
+        const { currentTerm: term } = this.raft.state;
+        const time = this.#snapshots.appliedTime;
+        resolve({ stateMachine: stateMachineName, index, term, time, chunks });
+      };
+      const failed = (_: number, error: RaftError): void => {
+        this.#isBackupDue = false;
+        reject(error);
+      };
+      const read = { query: NO_QUERY, handler: { completed, failed }, requestId: 0 } as const;
+      this.submitRead(read, "linearizable");
+    });
   }
 
   /** Handles a peer's message. It is dropped if too many wait already; Raft tolerates lost messages. */
@@ -208,7 +222,8 @@ export class Driver<Result, Query, Answer> {
       case "SnapshotChunkResponse":
         return this.#snapshots.onChunkResponse(message);
       case "StateRequest":
-        return this.#snapshots.onStateRequest(message, this.raft.state);
+        this.#snapshots.onStateRequest(message, this.raft.state);
+        return this.#wantTurn();
       case "SpaceReport":
         return this.space.onReport(message, this.raft.state);
       case "AppendEntries":
@@ -280,7 +295,7 @@ export class Driver<Result, Query, Answer> {
     this.#applier.stop();
     this.#founder.stop();
     this.#snapshots.stop();
-    this.#captures.interrupt();
+    this.#backup?.interrupt();
     const rejected = rejection(code, message, { cause });
     const unknown = new RaftError(code, message, { cause, outcome: "unknown" });
     this.proposals.failAll(rejected, unknown);
@@ -342,7 +357,7 @@ export class Driver<Result, Query, Answer> {
     this.#carryOut(ready);
     this.#snapshots.settle(raft.state);
     this.space.onTurn(raft.state, this.#snapshots.isReceiving(raft.state));
-    if (!this.#applying) this.#snapshots.onIdle(this.#applier.index, raft.state);
+    if (!this.#applying) this.#snapshots.onTime(this.#applier.index, raft.state);
     this.#armTimer(now);
     this.#hooks.onTurn(now);
   }
@@ -354,7 +369,7 @@ export class Driver<Result, Query, Answer> {
     for (const request of ready.readEntries) this.#track(this.#readEntries(request));
     for (const request of ready.sendSnapshots) this.#snapshots.send(request);
     // Before the next `apply`, because an asynchronous state machine may never be idle under a steady load.
-    if (ready.apply?.type !== "restore") this.#answerReads();
+    if (ready.apply?.type !== "restore") this.#useIdleMachine();
     if (ready.apply !== undefined) this.#apply(ready.apply);
   }
 
@@ -380,7 +395,7 @@ export class Driver<Result, Query, Answer> {
     this.#applying = true;
     if (task.type === "restore") {
       this.#snapshots.onRestoring(task.snapshot.id);
-      this.#captures.interrupt();
+      this.#backup?.interrupt();
     }
     // After the turn, so that its messages and its write do not wait for the state machine.
     this.#settings.clock.soon(() => this.#undisturbed(() => this.#applyNow(task)));
@@ -404,7 +419,7 @@ export class Driver<Result, Query, Answer> {
     this.raft.step(state.now, { type: "applied", index: result.index });
     if (Math.min(state.commitIndex, state.log.durableIndex) > state.lastApplied) this.#wantTurn();
     this.#onApplied(result);
-    this.#answerReads();
+    this.#useIdleMachine();
     this.#hooks.onTurn(state.now);
   }
 
@@ -418,27 +433,11 @@ export class Driver<Result, Query, Answer> {
     this.proposals.onApplied(result.entries, result.results);
   }
 
-  /** Captures the state for another member, as soon as the state machine is idle. */
-  #captureState(): Promise<ChunkSource | undefined> {
-    const query = this.#captures.create();
-    return new Promise((resolve) => {
-      const completed = (_: number, index: LogIndex): void => {
-        const snapshot = this.#snapshots.describe(index, this.raft.state);
-        if (snapshot === undefined) failed();
-        else resolve(new CapturedChunks(snapshot, query));
-      };
-      const failed = (): void => void query.return().then(() => resolve(undefined));
-      const read = { query: query as Query, handler: { completed, failed }, requestId: 0 };
-      if (this.unavailableError !== undefined) return failed();
-      // The other reads may be waiting for the member that needs this state.
-      this.#reads.addAnyway(read, "local");
-      this.#wantTurn();
-    });
-  }
-
-  /** Asks the state machine, unless an `apply` is running. */
-  #answerReads(): void {
-    if (!this.#applying) this.#reads.answer(this.#applier.index);
+  /** Answers reads and captures the state for other members, unless an `apply` is running. */
+  #useIdleMachine(): void {
+    if (this.#applying) return;
+    this.#reads.answer(this.#applier.index);
+    this.#snapshots.onIdle(this.#applier.index, this.raft.state);
   }
 
   /** Reacts to changes of the role and of the members. */

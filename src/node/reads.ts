@@ -81,14 +81,9 @@ export class Reads<Query, Answer> {
   add(read: Read<Query, Answer>, consistency: Consistency): RaftError | undefined {
     if (this.#size >= this.#maxReads)
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
-    this.addAnyway(read, consistency);
-    return undefined;
-  }
-
-  /** Queues a read of the node itself, however many are waiting. */
-  addAnyway(read: Read<Query, Answer>, consistency: Consistency): void {
     this.#size += 1;
     this.#queues[consistency].push(read);
+    return undefined;
   }
 
   /**

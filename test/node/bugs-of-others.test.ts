@@ -4,6 +4,7 @@
  */
 
 import { expect, test } from "vitest";
+import type { Storage } from "../../src/interfaces/storage.ts";
 import { MemoryDisk } from "../../src/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import {
@@ -56,20 +57,32 @@ test("openraft#2002: a founder with a new disk does not lead after it has receiv
 
 test("NuRaft#566: a new disk that has only a snapshot with its old name among the voters does not campaign", async () => {
   const wire = new Wire();
+  const storages = new Map<string, Storage>();
   const cluster = await Cluster.start({
     policy: wire.policy,
     node: { snapshot: { everyEntries: 10, keepEntries: 1 } },
+    storage: (storage, id) => {
+      storages.set(id, storage);
+      return storage;
+    },
   });
   const leader = await cluster.leader();
   for (const text of "abcdefghijkl") await cluster.clock.settle(leader.propose(bytes(text)));
   await cluster.clock.until(() => leader.status().snapshotIndex > 0);
+  const { snapshot } = leader.state;
+  const reading = storages.get(leader.id)?.readChunk(snapshot.id, 0);
+  const data = await cluster.clock.settle(Promise.resolve(reading));
   const old = cluster.followersOf(leader)[0]?.id ?? "";
   await change(cluster, { remove: [old] });
   await removed(cluster, old);
 
   await cluster.boot(old, new MemoryDisk(), { ...joining(old), join: [`${leader.id}:1`] });
   const { node, machine } = cluster.server(old);
-  wire.fate = (_, from, to) => (machine.restored > 0 && [from, to].includes(old) ? [] : [0]);
+  wire.fate = (message, from, to) => {
+    // A leader sends such an old state only if its state machine is behind its log.
+    if (message.type === "SnapshotChunk") Object.assign(message, { snapshot, data });
+    return machine.restored > 0 && [from, to].includes(old) ? [] : [0];
+  };
   const added = watch(leader.changeMembers({ add: membersNamed(old) }));
   await cluster.clock.until(() => machine.restored > 0);
   await cluster.clock.advance(LONG_MS);

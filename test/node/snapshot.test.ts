@@ -383,7 +383,7 @@ describe("a follower that is far behind", () => {
     }
   });
 
-  test("a duplicate response makes the sender repeat at most two chunks", async () => {
+  test("a late copy of a response makes the sender repeat no chunk", async () => {
     const { cluster, wire } = await withLatecomer();
     let isLate = false;
     wire.fate = (message) => {
@@ -398,7 +398,7 @@ describe("a follower that is far behind", () => {
     const { machine } = await cluster.boot("n3");
 
     await cluster.clock.until(() => machine.restored === 1, 400);
-    expect(chunksOf(wire.sent).length).toBeLessThanOrEqual(6);
+    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 3]);
     await cluster.stop();
   });
 
@@ -435,7 +435,7 @@ describe("a follower that is far behind", () => {
     await expectNoLeftovers(cluster);
   });
 
-  test("a transfer that was given up continues after the last received chunk", async () => {
+  test("a transfer that was given up is replaced by one with the current state", async () => {
     const { cluster, leader, wire } = await withLatecomer();
     const { machine } = await cluster.boot("n3");
     // Chunks 2 and 3 are lost until the sender has given up.
@@ -447,12 +447,12 @@ describe("a follower that is far behind", () => {
     );
     await cluster.clock.advance(12_000);
     expect(machine.restored).toBe(0);
-    wire.sent.length = 0;
     isOpen = true;
     await cluster.clock.until(() => machine.restored === 1, 3000);
 
-    const resent = chunksOf(wire.sent).map(({ chunk }) => chunk);
-    expect(resent.filter((chunk) => chunk === 1)).toEqual([]);
+    const sent = chunksOf(wire.sent).map(({ snapshot }) => snapshot);
+    expect(sent.at(-1)?.id).not.toBe(sent[0]?.id);
+    expect(sent.at(-1)?.lastIncluded.index).toBe(leader.status().lastApplied);
     await cluster.agreement();
     await expectNoLeftovers(cluster);
   });

@@ -1,10 +1,87 @@
-/** Reads the state of a state machine, in chunks of the size that storages keep. */
+/**
+ * Captures the state of a state machine: for the storage, for another member, or for a backup. The machine must be idle when the first
+ * chunk is requested, because it captures its state then. Later commands are applied while the other chunks are read.
+ */
 
+import type { LogIndex } from "../../core/types.ts";
+import { RaftError } from "../../errors.ts";
 import type { StateMachine } from "../../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
+import { applyError } from "../failures.ts";
 
 /** Initial size of the buffer for a chunk. It grows if necessary, because many snapshots are small. */
 const FIRST_CHUNK_BYTES = 4096;
+
+/**
+ * Yields the state at `index` in chunks. Ends early when `isWanted` returns false, so the caller must check that before it uses a
+ * chunk. Errors of the state machine are ignored then. Otherwise they become `RAFT_APPLY_FAILED`.
+ */
+export function snapshotChunks(
+  machine: Pick<StateMachine, "snapshot">,
+  index: LogIndex,
+  isWanted: () => boolean,
+): AsyncGenerator<Uint8Array, void> {
+  async function* whileWanted(): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const bytes of bytesOf(machine)) {
+        if (!isWanted()) return;
+        yield bytes;
+      }
+    } catch (cause) {
+      if (isWanted())
+        throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
+    }
+  }
+  return inChunks(whileWanted());
+}
+
+/** The chunks of a backup. The state is captured at once, although the chunks are read later. */
+export class BackupChunks implements AsyncIterableIterator<Uint8Array> {
+  /** Whether the last chunk was read, or reading has failed or was given up. */
+  hasEnded = false;
+  readonly #chunks: AsyncGenerator<Uint8Array>;
+  #first: Promise<IteratorResult<Uint8Array>> | undefined;
+  #isInterrupted = false;
+
+  constructor(machine: Pick<StateMachine, "snapshot">) {
+    this.#chunks = inChunks(bytesOf(machine));
+    this.#first = this.#chunks.next();
+    // The error is thrown by `next`. Until then, it must not count as an unhandled rejection.
+    this.#first.catch(() => undefined);
+  }
+
+  /** Makes `next` reject, because the state machine restores another state or the node stops. */
+  interrupt(): void {
+    this.#isInterrupted = true;
+  }
+
+  async next(): Promise<IteratorResult<Uint8Array>> {
+    const step = this.#first ?? this.#chunks.next();
+    this.#first = undefined;
+    try {
+      const result = await step;
+      if (this.#isInterrupted) {
+        throw new RaftError("RAFT_ABORTED", "the member has stopped or has received a newer state");
+      }
+      if (result.done !== true) return result;
+    } catch (error) {
+      await this.return();
+      throw error;
+    }
+    return await this.return();
+  }
+
+  async return(): Promise<IteratorResult<Uint8Array>> {
+    this.hasEnded = true;
+    // A generator of users may throw if it is interrupted.
+    await this.#chunks.return(undefined).catch(() => undefined);
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+}
 
 /** Yields what `snapshot` yields. Throws a `TypeError` if that is not bytes. */
 export async function* bytesOf(
@@ -25,7 +102,9 @@ export async function* bytesOf(
  * Combines or splits the bytes of `source` into chunks of the maximum size. Yields at least one chunk, which is empty if there
  * are no bytes. Requests the first bytes as soon as its first chunk is requested.
  */
-export async function* inChunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+export async function* inChunks(
+  source: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void> {
   let chunk = Buffer.allocUnsafeSlow(FIRST_CHUNK_BYTES);
   let size = 0;
   let hasYielded = false;

@@ -1,14 +1,15 @@
 /**
- * Sends a snapshot to one follower, chunk by chunk (figure 13). The next chunk is sent when the last one is on the
- * follower's disk, so a snapshot never fills the queue that heartbeats share. A chunk without a response is sent again.
+ * Sends the current state to another member, chunk by chunk (figure 13). The next chunk is sent when the last one is on the
+ * member's disk, so a snapshot never fills the queue that heartbeats share. A chunk without a response is sent again. Earlier chunks
+ * are not kept: a transfer that has failed is replaced by one with a newer state.
  */
 
-import type { LogIndex, NodeId, Term } from "../../core/types.ts";
+import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import type { SnapshotChunk, SnapshotChunkResponse } from "../../interfaces/transport.ts";
-import type { ChunkSource } from "./chunk-source.ts";
 import type { NodeContext } from "../context.ts";
+import { snapshotChunks } from "./chunks.ts";
 
 /** Maximum number of times that a chunk is sent. */
 const MAX_ATTEMPTS = 5;
@@ -16,18 +17,19 @@ const MAX_ATTEMPTS = 5;
 /** Maximum time to wait for a response, as a multiple of the election timeout, which is the minimum. */
 const MAX_PATIENCE = 8;
 
-export interface Transfer {
+interface Addressed {
   readonly peer: NodeId;
   readonly term: Term;
-  readonly source: ChunkSource;
+  readonly snapshot: SnapshotMeta;
 }
 
 export class SnapshotSender {
-  readonly #transfer: Transfer;
+  readonly #addressed: Addressed;
   readonly #context: NodeContext;
   readonly #onEnd: (delivered: boolean) => void;
-  /** Number of the chunk that the follower needs next. */
-  #next = 0;
+  readonly #chunks: AsyncGenerator<Uint8Array, void>;
+  /** The chunk after the one that is being sent. It is read in advance, because each message says whether it is the last one. */
+  #following: IteratorResult<Uint8Array, void> | undefined;
   #attempts = 0;
   #sentBytes = 0;
   /**
@@ -35,28 +37,27 @@ export class SnapshotSender {
    * way, and every copy delays the next one. It halves with each response.
    */
   #patienceMs: number;
-  /** The message with this chunk. `undefined` until the chunk is read. */
+  /** The message that waits for a response. `undefined` while a chunk is read. */
   #message: SnapshotChunk | undefined;
   #timer: Timer | undefined;
   #ended = false;
 
-  /** `onEnd` is called once, when the follower has everything or the sender has given up. */
-  constructor(transfer: Transfer, context: NodeContext, onEnd: (delivered: boolean) => void) {
-    this.#transfer = transfer;
+  /**
+   * Captures the state, so the state machine must be idle. `onEnd` is called once, when the member has everything or the sender has
+   * given up.
+   */
+  constructor(addressed: Addressed, context: NodeContext, onEnd: (delivered: boolean) => void) {
+    this.#addressed = addressed;
     this.#context = context;
     this.#onEnd = onEnd;
     this.#patienceMs = context.raft.electionTimeoutMs;
-    this.#load(0);
+    this.#chunks = snapshotChunks(context.stateMachine, this.index, () => !this.#ended);
+    context.track(this.#readAndSend(0));
   }
 
   /** Log index of the snapshot. */
   get index(): LogIndex {
-    return this.#transfer.source.snapshot.lastIncluded.index;
-  }
-
-  /** Id of the snapshot. */
-  get id(): string {
-    return this.#transfer.source.snapshot.id;
+    return this.#addressed.snapshot.lastIncluded.index;
   }
 
   /** Size in bytes of the snapshot up to the last chunk that was sent. */
@@ -64,14 +65,18 @@ export class SnapshotSender {
     return this.#sentBytes;
   }
 
-  /**
-   * The follower has all chunks below `next`. This can be fewer than before, if a crash has lost some, or more, if an earlier
-   * sender got further. A late response only costs a detour, because the following one gives the right number.
-   */
   onResponse({ snapshotId, next }: SnapshotChunkResponse): void {
-    if (this.#ended || snapshotId !== this.id || next === this.#next) return;
+    if (this.#ended || snapshotId !== this.#addressed.snapshot.id) return;
+    if (next === 0) return this.end(false);
+    const message = this.#message;
+    // Any other response is late, or a copy.
+    if (message?.chunk !== next - 1) return;
+    if (message.done) return this.end(true);
+    this.#timer?.cancel();
     this.#patienceMs = Math.max(this.#context.raft.electionTimeoutMs, this.#patienceMs / 2);
-    this.#load(next);
+    this.#attempts = 0;
+    this.#message = undefined;
+    this.#context.track(this.#readAndSend(next));
   }
 
   /** Stops sending. Calls after the first have no effect. */
@@ -79,33 +84,19 @@ export class SnapshotSender {
     if (this.#ended) return;
     this.#ended = true;
     this.#timer?.cancel();
-    this.#transfer.source.close();
+    // Does not reject, because errors of the state machine are ignored from now on.
+    void this.#chunks.return();
     this.#onEnd(delivered);
   }
 
-  #load(chunk: number): void {
-    this.#timer?.cancel();
-    this.#next = chunk;
-    this.#attempts = 0;
-    this.#message = undefined;
-    this.#context.track(this.#read(chunk));
-  }
-
-  async #read(chunk: number): Promise<void> {
-    const { peer, term, source } = this.#transfer;
-    let found: Awaited<ReturnType<ChunkSource["read"]>>;
-    try {
-      found = await source.read(chunk);
-    } catch (error) {
-      if (this.#ended) return;
-      throw error;
-    }
-    // Two responses can ask for the same chunk.
-    if (this.#ended || this.#next !== chunk || this.#message !== undefined) return;
-    // Either the follower has all chunks, or this snapshot is not available any more. The core then offers the current one.
-    if (found === "end" || found === undefined) return this.end(found === "end");
+  async #readAndSend(chunk: number): Promise<void> {
+    const current = this.#following ?? (await this.#chunks.next());
+    this.#following = await this.#chunks.next();
+    if (this.#ended || current.done === true) return;
+    const { peer, term, snapshot } = this.#addressed;
     const header = { type: "SnapshotChunk", from: this.#context.raft.id, to: peer, term } as const;
-    this.#message = { ...header, snapshot: source.snapshot, chunk, ...found };
+    const done = this.#following.done === true;
+    this.#message = { ...header, snapshot, chunk, data: current.value, done };
     this.#sentBytes = (chunk + 1) * MAX_CHUNK_BYTES;
     this.#send(this.#message);
   }

@@ -14,8 +14,6 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
 import { snapshotChannel } from "../../util/channels.ts";
-import { storedChunks } from "./chunk-source.ts";
-import type { ChunkSource } from "./chunk-source.ts";
 import type { NodeContext } from "../context.ts";
 import { LostState } from "./lost-state.ts";
 import { SnapshotReceiver } from "./receiver.ts";
@@ -24,9 +22,6 @@ import { snapshotId, SnapshotTaker } from "./taker.ts";
 
 /** Compaction keeps entries for a follower until the log has grown by so many times the size of the follower's snapshot. */
 const MAX_KEPT_SIZES = 4;
-
-/** Number of a chunk that no snapshot has. */
-const NO_CHUNK = 2 ** 50;
 
 /** A snapshot that is being sent to another member. */
 interface Transfer {
@@ -119,22 +114,16 @@ export class Snapshots {
   /** Tells the sender to stop, because its snapshot is not needed. */
   #refuse({ from, to, term, snapshot }: SnapshotChunk): void {
     const message = { type: "SnapshotChunkResponse", from: to, to: from, term } as const;
-    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: NO_CHUNK });
+    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0 });
   }
 
   onChunkResponse(message: SnapshotChunkResponse): void {
     this.#transfers.get(message.from)?.sender?.onResponse(message);
   }
 
-  /**
-   * Sends the snapshot of the core, or the current state if that is on disk: then snapshots have no chunks. The current state is at
-   * least as new as the snapshot.
-   */
+  /** Sends the current state to a follower. It is at least as new as the snapshot that the core names. */
   send(request: SendSnapshot): void {
-    const { stateMachine, storage } = this.#context;
-    const source =
-      stateMachine.durable === undefined ? storedChunks(storage, request.snapshot) : undefined;
-    this.#begin(request, request, source);
+    this.#begin(request, request);
   }
 
   /** Sends the current state to a member that has lost its own. */
@@ -142,7 +131,14 @@ export class Snapshots {
     this.#lostState.onRequest(from, state);
     const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
     if (isPossible && !this.#transfers.has(from))
-      this.#begin({ peer: from, term: state.currentTerm }, undefined, undefined);
+      this.#begin({ peer: from, term: state.currentTerm }, undefined);
+  }
+
+  /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
+  onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    for (const transfer of this.#transfers.values())
+      if (transfer.sender === undefined && !transfer.isPostponed)
+        this.#capture(transfer, this.#describe(stateIndex, state));
   }
 
   /** The state machine starts to restore this snapshot. */
@@ -160,21 +156,6 @@ export class Snapshots {
     this.#publish("restored", index);
   }
 
-  /** Describes the state at `lastApplied`. Returns `undefined` if `index` is another one. */
-  describe(
-    index: LogIndex,
-    { configurations, log }: Readonly<RaftState>,
-  ): SnapshotMeta | undefined {
-    const term = termAt(log, index);
-    if (term === undefined || index !== this.#applied.index) return undefined;
-    return {
-      id: snapshotId(index, this.#context),
-      lastIncluded: { term, index },
-      time: this.#applied.time,
-      configuration: configurationAt(configurations, index),
-    };
-  }
-
   /**
    * Takes a snapshot if one is due. Call it after each `apply`, before the next one. `stateIndex` is the last index in the state
    * machine.
@@ -186,7 +167,7 @@ export class Snapshots {
   }
 
   /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
-  onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+  onTime(stateIndex: LogIndex, state: Readonly<RaftState>): void {
     const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
     if (this.#context.space.isMeasured && isCurrent) this.#takeIfDue(stateIndex, state);
   }
@@ -244,7 +225,8 @@ export class Snapshots {
     this.#lostState.onTurn(state);
     if (this.waitingFor === undefined) this.#receiver.settle(state.commitIndex);
     for (const id of this.#kept) {
-      if (id === state.snapshot.id || this.#isInUse(id)) continue;
+      if (id === state.snapshot.id || id === this.#restoring || this.#current.includes(id))
+        continue;
       this.#kept.delete(id);
       this.#receiver.forget(id);
       if (id !== "") this.#drop(id);
@@ -257,11 +239,10 @@ export class Snapshots {
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
 
-  /** Begins a transfer in place of an earlier one. Without a source, it first captures the state. */
+  /** Begins a transfer in place of an earlier one. It waits until the state machine is idle. */
   #begin(
     { peer, term }: { readonly peer: NodeId; readonly term: Term },
     request: SendSnapshot | undefined,
-    source: ChunkSource | undefined,
   ): void {
     const former = this.#transfers.get(peer);
     const isPostponed = this.#context.space.refusesSnapshots(peer);
@@ -269,21 +250,34 @@ export class Snapshots {
     // Replaced first, so that its end is not reported: the core has just asked for another snapshot.
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
-    if (isPostponed) return source?.close();
-    const start = (found: ChunkSource | undefined): void => {
-      if (this.#transfers.get(peer) !== transfer) return found?.close();
-      if (found === undefined) return this.#onEnd(transfer, false);
-      transfer.sender = new SnapshotSender(
-        { peer, term, source: found },
-        this.#context,
-        (delivered) => this.#onEnd(transfer, delivered),
-      );
-      if (request === undefined) return;
-      const { logBytes } = this.#taker;
-      this.#latecomers.set(peer, { sender: transfer.sender, logBytes });
+    // A member whose state is lost has nothing to send.
+    if (!isPostponed && this.waitingFor !== undefined) this.#end(transfer);
+  }
+
+  #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
+    if (snapshot === undefined) return this.#end(transfer);
+    const { peer, term, request } = transfer;
+    const sender = new SnapshotSender({ peer, term, snapshot }, this.#context, (delivered) =>
+      this.#onEnd(transfer, delivered),
+    );
+    transfer.sender = sender;
+    if (request !== undefined)
+      this.#latecomers.set(peer, { sender, logBytes: this.#taker.logBytes });
+  }
+
+  /** Describes the state at `index`. Returns `undefined` if that is not the last applied entry, as after a restart. */
+  #describe(
+    index: LogIndex,
+    { configurations, log }: Readonly<RaftState>,
+  ): SnapshotMeta | undefined {
+    const term = termAt(log, index);
+    if (term === undefined || index !== this.#applied.index) return undefined;
+    return {
+      id: snapshotId(index, this.#context),
+      lastIncluded: { term, index },
+      time: this.#applied.time,
+      configuration: configurationAt(configurations, index),
     };
-    if (source === undefined) this.#context.track(this.#context.captureState().then(start));
-    else start(source);
   }
 
   #onComplete(message: InstallSnapshot): void {
@@ -312,15 +306,6 @@ export class Snapshots {
   #publish(type: "taken" | "restored", index: LogIndex): void {
     if (!snapshotChannel.hasSubscribers) return;
     snapshotChannel.publish({ member: this.#context.name, type, index });
-  }
-
-  /** Whether a snapshot is current on disk, about to be, or being read. */
-  #isInUse(id: string): boolean {
-    return (
-      id === this.#restoring ||
-      this.#current.includes(id) ||
-      [...this.#transfers.values()].some(({ sender }) => sender?.id === id)
-    );
   }
 
   #drop(id: string): void {

@@ -9,9 +9,8 @@ import type { Entry, LogIndex } from "../../core/types.ts";
 import type { DurableState } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { randomHex } from "../../util/random.ts";
-import { bytesOf, inChunks } from "./chunks.ts";
+import { snapshotChunks } from "./chunks.ts";
 import type { NodeContext } from "../context.ts";
-import { applyError } from "../failures.ts";
 import { LogMarks } from "./log-marks.ts";
 import type { Mark } from "./log-marks.ts";
 import { isFull } from "../space.ts";
@@ -217,7 +216,7 @@ export class SnapshotTaker {
       let chunk = 0;
       let size = 0;
       // The first step captures the state before any other command is applied.
-      for await (const bytes of inChunks(this.#capture(index, taking))) {
+      for await (const bytes of snapshotChunks(stateMachine, index, () => taking.isWanted)) {
         if (taking.isWanted && !space.hasRoomFor(bytes.length, "a snapshot")) {
           taking.isWanted = false;
           this.#lackedRoom = true;
@@ -239,18 +238,5 @@ export class SnapshotTaker {
       this.#endedAt = clock.now();
     }
     return { type: "snapshotTaken", id, index, time, compactTo };
-  }
-
-  /** Reads the state. Ends early if the snapshot is abandoned. */
-  async *#capture(index: LogIndex, taking: Taking): AsyncGenerator<Uint8Array> {
-    try {
-      for await (const bytes of bytesOf(this.#context.stateMachine)) {
-        if (!taking.isWanted) return;
-        yield bytes;
-      }
-    } catch (cause) {
-      if (taking.isWanted)
-        throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
-    }
   }
 }

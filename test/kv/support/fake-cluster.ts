@@ -196,7 +196,7 @@ export class FakeCluster implements ClientLink {
         const fate = this.readScript.shift() ?? "apply";
         hangs ||= fate === "swallow";
         if (fate !== "apply") return this.#refuse(fate, handler, requestId);
-        this.#reads.addAnyway({ query, handler, requestId }, "local");
+        this.#reads.add({ query, handler, requestId }, "local");
         this.#reads.answer(this.index);
       },
       // A member that has held or swallowed a request hangs.
