@@ -20,7 +20,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
-import { readingSnapshot } from "../codec/snapshot-stream.ts";
+import { readingSnapshot } from "../codec/blocks.ts";
 import { applyChanges, DELETED, DurableTable } from "./durable-table.ts";
 import type { Change } from "./durable-table.ts";
 import {

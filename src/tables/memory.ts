@@ -1,7 +1,7 @@
 /** Tables in memory. The node restores them from snapshots and the log. */
 
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
-import { readingSnapshot } from "../codec/snapshot-stream.ts";
+import { readingSnapshot } from "../codec/blocks.ts";
 import {
   checkTableName,
   compareTables,

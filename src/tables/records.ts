@@ -7,7 +7,7 @@
 import { RaftError } from "../errors.ts";
 import { format, throwIfInvalid } from "../util/check-options.ts";
 import { arrayFrom, decode, encode, malformed } from "../codec/msgpack.ts";
-import { BlockReader, chunksOf, readHeader, readingSnapshot } from "../codec/snapshot-stream.ts";
+import { BlockReader, encodeBlocks, readingSnapshot } from "../codec/blocks.ts";
 import { compareText } from "../codec/text.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
 
@@ -140,15 +140,15 @@ export function unknownTable(name: string): RaftError {
 export function encodeSnapshot(
   pages: AsyncIterable<readonly TableRecord[]> | Iterable<readonly TableRecord[]>,
 ): AsyncGenerator<Uint8Array> {
-  return chunksOf(blocksOf(pages));
+  return encodeBlocks(blocksOf(pages));
 }
 
 /** Yields the records of a snapshot in blocks. Throws `RAFT_FORMAT_VERSION` or `RAFT_CORRUPT` if it is invalid. */
 export async function* decodeSnapshot(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly TableRecord[]> {
-  const reader = new BlockReader(chunks);
-  await readingSnapshot(readHeader(reader, FORMAT, VERSION));
+  const reader = new BlockReader(chunks, "the snapshot");
+  await readingSnapshot(readHeader(reader));
   for (let last = ""; ;) {
     const records = await readingSnapshot(readRecords(reader, last));
     const end = records.at(-1);
@@ -163,14 +163,14 @@ export function splitSnapshots(chunks: AsyncIterable<Uint8Array>): {
   readonly first: AsyncGenerator<Uint8Array>;
   readonly rest: AsyncGenerator<Uint8Array>;
 } {
-  const reader = new BlockReader(chunks);
+  const reader = new BlockReader(chunks, "the snapshot");
   const blocks = async function* (): AsyncGenerator<Uint8Array> {
     for (let block = await reader.read(); ; block = await reader.read()) {
       yield block;
       if (Buffer.compare(block, END) === 0) return;
     }
   };
-  return { first: chunksOf(blocks()), rest: reader.rest() };
+  return { first: encodeBlocks(blocks()), rest: reader.rest() };
 }
 
 async function* blocksOf(
@@ -194,6 +194,16 @@ async function* blocksOf(
   }
   if (fields.length > 0) yield encode(fields);
   yield END;
+}
+
+/** Reads the first block. Throws `RAFT_FORMAT_VERSION` if the snapshot has another format or version. */
+async function readHeader(reader: BlockReader): Promise<void> {
+  const header = decode(await reader.read());
+  const [name, version]: readonly unknown[] = Array.isArray(header) ? header : [];
+  if (name === FORMAT && version === VERSION) return;
+  const found = name === FORMAT ? `version ${String(version)}` : "another format";
+  const text = `the snapshot has ${found}; expected version ${VERSION} of ${FORMAT}`;
+  throw new RaftError("RAFT_FORMAT_VERSION", text);
 }
 
 /** Reads a block. Its paths must be in ascending order, beginning after `last`. */

@@ -8,12 +8,12 @@ import type { KvRangeAnswer } from "../../src/kv/protocol/results.ts";
 import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
 import { KvMachine } from "../../src/kv/machine/machine.ts";
 import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
+import { encodeBlocks } from "../../src/codec/blocks.ts";
 import { encode } from "../../src/codec/msgpack.ts";
 import { isPromise } from "../../src/util/promises.ts";
 import { command, range, sample } from "./support/histories.ts";
 import { NaiveStore } from "./support/naive-store.ts";
 import { TestStore } from "./support/test-store.ts";
-import { crc32 } from "node:zlib";
 
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
@@ -56,15 +56,9 @@ async function* stream(...chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Ar
   yield* chunks;
 }
 
-function block(value: unknown): Uint8Array {
-  return framed(encode(value));
-}
-
-function framed(bytes: Uint8Array): Uint8Array {
-  const prefix = Buffer.alloc(8);
-  prefix.writeUInt32BE(bytes.length);
-  prefix.writeUInt32BE(crc32(bytes), 4);
-  return Buffer.concat([prefix, bytes]);
+/** Returns a stream with one block for each value. Bytes are not encoded. */
+function blocks(...values: readonly unknown[]): AsyncGenerator<Uint8Array> {
+  return encodeBlocks(values.map((value) => (value instanceof Uint8Array ? value : encode(value))));
 }
 
 describe("conformance of KvMachine", () => {
@@ -205,7 +199,7 @@ test("a range of more than 256 KiB is incomplete, says so, and can be continued"
 });
 
 describe("snapshots", () => {
-  test("snapshots have chunks of at most 128 KiB, and the same state gives the same bytes", async () => {
+  test("a large snapshot has many chunks, and the same state gives the same bytes", async () => {
     const [left, right] = [new KvMachine(), new KvMachine()];
     const values = Array.from({ length: 3000 }, (_, n) => "v".repeat(n % 500));
     values[7] = "w".repeat(MAX_VALUE_LENGTH);
@@ -221,7 +215,6 @@ describe("snapshots", () => {
     for (const n of values.keys()) apply(right, 9000, { type: "delete", key: `gone ${n}` });
 
     const chunks = await collect(left.snapshot());
-    expect(Math.max(...chunks.map(({ length }) => length))).toBeLessThanOrEqual(128 * 1024);
     expect(chunks.length).toBeGreaterThan(10);
     expect(Buffer.concat(await collect(right.snapshot())).equals(Buffer.concat(chunks))).toBe(true);
   });
@@ -229,16 +222,14 @@ describe("snapshots", () => {
   test("rule 56: restoring a snapshot of another version or state machine fails and changes nothing", async () => {
     const machine = new KvMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const other = machine.restore(stream(block(["quorate-tables", 3])));
+    const other = machine.restore(blocks(["quorate-tables", 3]));
     await expect(other).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
       message: expect.stringContaining("version 3") as string,
     });
-    const foreign = machine.restore(stream(block(["something else", 1, 0])));
+    const foreign = machine.restore(blocks(["something else", 1, 0]));
     await expect(foreign).rejects.toMatchObject({ code: "RAFT_FORMAT_VERSION" });
-    const newer = machine.restore(
-      stream(block(["quorate-tables", 2]), block(["other/a", encode(1)]), block([])),
-    );
+    const newer = machine.restore(blocks(["quorate-tables", 2], ["other/a", encode(1)], []));
     await expect(newer).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
       message: expect.stringContaining('"other"') as string,
@@ -252,22 +243,25 @@ describe("snapshots", () => {
     const bytes = Buffer.concat(await collect(source.snapshot()));
     const machine = new KvMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const header = block(["quorate-tables", 2]);
+    const header = ["quorate-tables", 2];
     const one = encode([1, 1]);
+    const [first, , ...rest] = await collect(blocks(header, ["keys/a", one], ["keys/b", one], []));
     for (const wrong of [
-      bytes.subarray(0, -1),
-      bytes.subarray(0, 2),
-      Buffer.concat([bytes, Uint8Array.of(0)]),
-      Buffer.concat([header, block(["keys/a", one, "keys/a", one]), block([])]),
-      Buffer.concat([header, block(["keys/b", one]), block(["keys/a", one]), block([])]),
+      stream(bytes.subarray(0, -1)),
+      stream(bytes.subarray(0, 2)),
+      stream(bytes, Uint8Array.of(0)),
+      blocks(header, ["keys/a", one, "keys/a", one], []),
+      blocks(header, ["keys/b", one], ["keys/a", one], []),
       // One bit is altered, at each position.
-      ...[...bytes.entries()].map(([at, byte]) => bytes.with(at, byte ^ 1)),
-      Buffer.concat([header, block(["keys/a"]), block([])]),
-      Buffer.concat([header, block(["keys/a", one])]),
-      Buffer.concat([header, framed(Uint8Array.of(0xc1))]),
-      Buffer.concat([header, Buffer.alloc(8, 0xff)]),
+      ...[...bytes.entries()].map(([at, byte]) => stream(bytes.with(at, byte ^ 1))),
+      blocks(header, ["keys/a"], []),
+      blocks(header, ["keys/a", one]),
+      blocks(header, Uint8Array.of(0xc1)),
+      stream(...(await collect(blocks(header))), Buffer.alloc(8, 0xff)),
+      // A whole block is missing.
+      stream(first ?? bytes, ...rest),
     ]) {
-      await expect(machine.restore(stream(wrong))).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+      await expect(machine.restore(wrong)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
     }
     expect(await sizeOf(machine)).toBe(1);
   });

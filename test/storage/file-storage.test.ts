@@ -22,7 +22,7 @@ import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { Metrics } from "../../src/metrics/index.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
-import { encodeBlock } from "../../src/storage/log/block.ts";
+import { encodeBlock } from "../../src/codec/blocks.ts";
 import { FileFolder } from "../../src/storage/log/file-folder.ts";
 import { encode } from "../../src/codec/msgpack.ts";
 import type { Storage } from "../../src/interfaces/storage.ts";

@@ -1,27 +1,19 @@
 /**
- * The file of a backup: blocks, each with a checksum. The first block describes the backup, the others contain the state, and
- * an empty block ends the file.
- *
- * ```
- * 0        4                8
- * | length | crc32 (32 bit) | bytes |      a block; integers are big-endian
- * ```
- *
- * A checksum covers its block and the checksum before it. So a missing, repeated or moved block is noticed, too.
+ * The file of a backup: a stream of blocks, each with a checksum. The first block describes the backup, the others contain the state,
+ * and an empty block ends the file.
  */
 
+import { createReadStream } from "node:fs";
 import { open, rename, rm, stat } from "node:fs/promises";
-import type { FileHandle } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { crc32 } from "node:zlib";
 import { RaftError, storageFailure } from "../../errors.ts";
 import type { CapturedState } from "../../interfaces/state-machine.ts";
+import { BlockReader, encodeBlocks } from "../../codec/blocks.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
 
 const FORMAT = "quorate-backup";
-const VERSION = 3;
-const HEADER_BYTES = 8;
+const VERSION = 4;
 
 /** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */
 const MAX_BLOCK_BYTES = 16 * 1024 * 1024;
@@ -38,7 +30,7 @@ export interface Backup extends CapturedState {
  */
 export async function writeBackup(
   path: string,
-  { createdAt, index, term, time, stateMachine, chunks }: Backup,
+  backup: Backup,
   { force }: { readonly force: boolean },
 ): Promise<number> {
   const temporary = `${path}.${process.pid}.incomplete`;
@@ -46,18 +38,10 @@ export async function writeBackup(
     const file = await open(temporary, "w", PRIVATE_FILE);
     let size = 0;
     try {
-      let checksum = 0;
-      const write = async (bytes: Uint8Array): Promise<void> => {
-        const header = Buffer.alloc(HEADER_BYTES);
-        header.writeUInt32BE(bytes.length);
-        checksum = checksumOf(header, bytes, checksum);
-        header.writeUInt32BE(checksum, 4);
-        await file.appendFile(Buffer.concat([header, bytes]));
-        size += HEADER_BYTES + bytes.length;
-      };
-      await write(encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine]));
-      for await (const chunk of chunks) if (chunk.length > 0) await write(chunk);
-      await write(new Uint8Array());
+      for await (const block of encodeBlocks(bodiesOf(backup))) {
+        await file.appendFile(block);
+        size += block.length;
+      }
       await file.sync();
     } finally {
       await file.close();
@@ -100,6 +84,13 @@ export async function readBackup(path: string): Promise<Backup> {
   return { createdAt, index, term, time, stateMachine, chunks: chunksIn(path) };
 }
 
+async function* bodiesOf(backup: Backup): AsyncGenerator<Uint8Array> {
+  const { createdAt, index, term, time, stateMachine, chunks } = backup;
+  yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine]);
+  for await (const chunk of chunks) if (chunk.length > 0) yield chunk;
+  yield new Uint8Array();
+}
+
 function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   const [format, version, ...fields] = arrayFrom(decode(bytes));
   if (format !== FORMAT) throw damaged(path, "it is not a backup");
@@ -118,53 +109,16 @@ async function* chunksIn(path: string): AsyncGenerator<Uint8Array> {
 
 /** Yields the blocks of a file and verifies them, without the last one, which is empty. */
 async function* blocksIn(path: string): AsyncGenerator<Uint8Array> {
-  let file: FileHandle | undefined;
+  const file = createReadStream(path);
   try {
-    file = await open(path, "r");
-    let checksum = 0;
-    let position = 0;
-    for (;;) {
-      const header = await read(file, position, HEADER_BYTES);
-      if (header.length < HEADER_BYTES) throw damaged(path, `it ends at byte ${position}`);
-      const length = header.readUInt32BE();
-      if (length > MAX_BLOCK_BYTES) throw damaged(path, `wrong length at byte ${position}`);
-      const bytes = await read(file, position + HEADER_BYTES, length);
-      if (bytes.length < length)
-        throw damaged(path, `it ends within the block at byte ${position}`);
-      checksum = checksumOf(header, bytes, checksum);
-      if (header.readUInt32BE(4) !== checksum) {
-        throw damaged(path, `wrong checksum of the block at byte ${position}`);
-      }
-      position += HEADER_BYTES + length;
-      if (length === 0) break;
-      yield bytes;
-    }
-    const rest = await read(file, position, 1);
-    if (rest.length > 0) throw damaged(path, `it continues after its end at byte ${position}`);
+    const reader = new BlockReader(file, `the backup ${path}`, MAX_BLOCK_BYTES);
+    for (let body = await reader.read(); body.length > 0; body = await reader.read()) yield body;
+    await reader.end();
   } catch (error) {
     throw storageFailure(error, "cannot read the backup");
   } finally {
-    await file?.close();
+    file.destroy();
   }
-}
-
-/** Reads `length` bytes, or fewer at the end of the file. */
-async function read(file: FileHandle, position: number, length: number): Promise<Buffer> {
-  const buffer = Buffer.allocUnsafe(length);
-  let size = 0;
-  while (size < length) {
-    const { bytesRead } = await file.read(buffer, size, length - size, position + size);
-    if (bytesRead === 0) break;
-    size += bytesRead;
-  }
-  return buffer.subarray(0, size);
-}
-
-/** Returns the checksum of a block with this header. `former` is that of the block before it. */
-function checksumOf(header: Uint8Array, bytes: Uint8Array, former: number): number {
-  const checksum = crc32(header.subarray(0, 4), former);
-  // Without bytes, zlib can return 0 instead of the former checksum.
-  return bytes.length === 0 ? checksum : crc32(bytes, checksum);
 }
 
 function damaged(path: string, problem: string): RaftError {

@@ -16,7 +16,7 @@ import { crc32 } from "node:zlib";
 import { RaftError } from "../../errors.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
-import { bodyIn, encodeBlock } from "./block.ts";
+import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
 import type { FoundingRecord } from "../../core/founding.ts";
 import type {
   EntryId,

@@ -6,7 +6,7 @@
 import type { SnapshotMeta } from "../../core/types.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import { assertContract, verify } from "../checks.ts";
-import { BLOCK_HEADER_BYTES, bodyIn, encodeBlock } from "./block.ts";
+import { BLOCK_HEADER_BYTES, bodyIn, encodeBlock } from "../../codec/blocks.ts";
 import type { SnapshotMark } from "./format.ts";
 import type { SnapshotSizes } from "./disk-meter.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
