@@ -9,7 +9,7 @@ export type { Clock, Timer } from "./interfaces/clock.ts";
 export { silentLogger } from "./interfaces/logger.ts";
 export type { Logger } from "./interfaces/logger.ts";
 export { RaftNode } from "./node/node.ts";
-export type { CallOptions, ChangeOptions, ReadOptions } from "./node/call-options.ts";
+export type { CallOptions, ChangeOptions, ReadOptions } from "./node/call.ts";
 export type { RaftNodeEvents } from "./node/events.ts";
 export type {
   MemberChange,
@@ -17,7 +17,7 @@ export type {
   MemberStatus,
   NewMember,
 } from "./interfaces/members.ts";
-export type { Diagnostics } from "./node/diagnostics.ts";
+export type { Diagnostics } from "./node/status.ts";
 export type { NodeStatus } from "./node/status.ts";
 export { defaultNodeLimits, defaultSnapshotPolicy } from "./node/options.ts";
 export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";

@@ -1,6 +1,6 @@
 /** The options and results of `simulate`, and the validation of options. */
 
-import type { ReadOptions } from "../../src/node/call-options.ts";
+import type { ReadOptions } from "../../src/node/call.ts";
 import type {
   AnswerOf,
   Answered,

@@ -1,17 +1,65 @@
-/** The promise of one call. An `AbortSignal` can end it early. */
+/** Calls of a `RaftNode`: their options, the promise of one call, and promises that wait for the state of the node. */
 
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/abort.ts";
-import { hasMethods, throwIfInvalid } from "../util/check-options.ts";
+import {
+  abortSignal,
+  hasMethods,
+  oneOf,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import type { Consistency } from "./reads.ts";
+
+/** Options for a single call. */
+export interface CallOptions {
+  /** Rejects the call with `RAFT_ABORTED`. A command that is already in the log can still take effect. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Options for a single change of the members. */
+export interface ChangeOptions extends CallOptions {
+  /**
+   * Set this if you repeat a call whose outcome was `"unknown"`. If the change was cancelled in the meantime, the call rejects
+   * with `RAFT_REPLACED` instead of starting it again. Default `false`.
+   */
+  readonly repeated?: boolean | undefined;
+}
+
+/** Options for a single read. */
+export interface ReadOptions extends CallOptions {
+  /**
+   * `"linearizable"` (default): the answer reflects every command that was acknowledged before the read began. The leader
+   * first asks a majority.
+   *
+   * `"lease"`: the same, but faster, because the leader need not ask while it holds a lease. This is only safe if the clocks
+   * of the members differ in speed by less than 10 %, which includes pauses of a virtual machine that its clock does not
+   * show. Without `checkQuorum` it is the same as `"linearizable"`.
+   *
+   * `"local"`: the answer reflects what this member has applied, however old. It needs no leader.
+   */
+  readonly consistency?: Consistency | undefined;
+}
+
+export const CONSISTENCIES: readonly Consistency[] = ["linearizable", "lease", "local"];
+
+export const callRules: Rules<keyof CallOptions> = { signal: abortSignal };
+export const changeRules: Rules<keyof ChangeOptions> = { ...callRules, repeated: trueOrFalse };
+export const readRules: Rules<keyof ReadOptions> = {
+  ...callRules,
+  consistency: oneOf(...CONSISTENCIES),
+};
 
 /** A result and the log index that it belongs to. */
-export interface IndexedValue<Value> {
+interface IndexedValue<Value> {
   readonly index: LogIndex;
   readonly value: Value;
 }
 
+/** The promise of one call. An `AbortSignal` can end it early. */
 export class Call<Value> implements CompletionHandler<Value> {
   readonly promise: Promise<IndexedValue<Value>>;
   /** Whether the signal had aborted before the call. Then the call must not start. */
@@ -63,4 +111,50 @@ export function checkHandler(handler: Partial<CompletionHandler<unknown>> | unde
   // The rule creates hundreds of bytes of garbage, which is too much for each command.
   const isValid = typeof handler?.completed === "function" && typeof handler.failed === "function";
   if (!isValid) throwIfInvalid(handlerRule("handler", handler));
+}
+
+/** Promises that wait for a condition on the node's state, which is checked after each turn. */
+export class Waiters {
+  /** One function per promise. It settles the promise if the wait is over. */
+  readonly #checks = new Set<() => void>();
+  #ended: RaftError | undefined;
+
+  /** Resolves when `condition` returns a value: now or after a later turn. A `RaftError` that it throws rejects the promise. */
+  async until<Value>(
+    signal: AbortSignal | undefined,
+    condition: () => Value | undefined,
+  ): Promise<Value> {
+    const call = new Call<Value>(signal, () => this.#checks.delete(check));
+    const check = (): void => {
+      try {
+        if (this.#ended !== undefined) throw this.#ended;
+        const value = condition();
+        if (value === undefined) return;
+        call.completed(0, 0, value);
+      } catch (error) {
+        call.failed(0, error as RaftError);
+      }
+      this.#checks.delete(check);
+    };
+    if (!call.isAborted) {
+      this.#checks.add(check);
+      check();
+    }
+    return (await call.promise).value;
+  }
+
+  /** Rejects if `refusal` is an error, if the caller has already given up, or if the node has stopped. */
+  async admit(signal: AbortSignal | undefined, refusal: RaftError | undefined): Promise<void> {
+    if (refusal !== undefined) throw refusal;
+    await this.until(signal, () => true);
+  }
+
+  onTurn(): void {
+    for (const check of this.#checks) check();
+  }
+
+  failAll(error: RaftError): void {
+    this.#ended = error;
+    this.onTurn();
+  }
 }

@@ -27,22 +27,27 @@ import type { LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { OpenedStorage } from "../interfaces/storage.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Applier, storedEntries } from "./applier.ts";
 import type { ApplyResult } from "./applier.ts";
 import { BackupChunks } from "./snapshots/chunks.ts";
 import type { NodeContext } from "./context.ts";
 import { storageError } from "./failures.ts";
-import type { OpenedMember } from "./data.ts";
 import { Founder } from "./members/founding.ts";
-import { Inbox } from "./inbox.ts";
 import { Members } from "./members/members.ts";
-import type { Settings } from "./options.ts";
+import type { NodeLimits, Settings } from "./options.ts";
 import { Proposals, refusalError } from "./proposals.ts";
 import { NO_QUERY, Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./space.ts";
+
+/** The data that a member has found at its start. */
+export interface OpenedMember extends OpenedStorage {
+  /** Log index of the state that a durable state machine has found, or 0. */
+  readonly stateIndex: LogIndex;
+}
 
 export interface DriverHooks {
   /** Called after each turn and each `apply`, with the start of the turn. The state does not change at any other time. */
@@ -477,4 +482,58 @@ export class Driver<Result, Query, Answer> {
       end();
     });
   }
+}
+
+/** Inputs that wait for the next turn. Messages of peers are dropped when too many wait; the node's own reports never are. */
+export class Inbox {
+  readonly #limits: NodeLimits;
+  #inputs: Input[] = [];
+  #messages = 0;
+  #messageBytes = 0;
+  #hasProgress = false;
+
+  constructor(limits: NodeLimits) {
+    this.#limits = limits;
+  }
+
+  /** Queues a report of the node itself, such as a finished write. */
+  report(input: Input): void {
+    this.#inputs.push(input);
+  }
+
+  /** Queues the news that a part of a message has arrived, once per turn. */
+  onProgress(from: NodeId): void {
+    if (!this.#hasProgress) this.#inputs.push({ type: "receiving", from });
+    this.#hasProgress = true;
+  }
+
+  /** Queues a peer's message. Returns false if it was dropped, which Raft tolerates like a lost message. */
+  receive(message: Message): boolean {
+    const { maxMessages, maxMessageBytes } = this.#limits;
+    const bytes = payloadBytes(message);
+    if (this.#messages >= maxMessages) return false;
+    // One message always fits, however large.
+    if (this.#messageBytes > 0 && this.#messageBytes + bytes > maxMessageBytes) return false;
+    this.#messages += 1;
+    this.#messageBytes += bytes;
+    this.#inputs.push({ type: "message", message });
+    return true;
+  }
+
+  take(): readonly Input[] {
+    const inputs = this.#inputs;
+    this.#inputs = [];
+    this.#messages = 0;
+    this.#messageBytes = 0;
+    this.#hasProgress = false;
+    return inputs;
+  }
+}
+
+/** Bytes of the commands in a message. All other fields are small. */
+function payloadBytes(message: Message): number {
+  if (message.type !== "AppendEntries") return 0;
+  let bytes = 0;
+  for (const entry of message.entries) if (entry.kind === "command") bytes += entry.payload.length;
+  return bytes;
 }

@@ -3,12 +3,12 @@
 import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
 import type { RaftState } from "../core/state.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, StoredState } from "../core/types.ts";
 import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, throwIfInvalid } from "../util/check-options.ts";
 import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
-import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { CapturedState, LedCluster } from "../interfaces/state-machine.ts";
 import type {
   Connection,
   ConnectionHandler,
@@ -16,32 +16,32 @@ import type {
   Transport,
   TransportHandler,
 } from "../interfaces/transport.ts";
-import { introductionOf, refusalOf } from "./members/admission.ts";
-import { Call, checkHandler } from "./call.ts";
-import { callRules, changeRules, CONSISTENCIES, readRules } from "./call-options.ts";
-import type { CallOptions, ChangeOptions, ReadOptions } from "./call-options.ts";
-import { closeData, openData } from "./data.ts";
-import type { OpenedMember } from "./data.ts";
-import { diagnosticsOf } from "./diagnostics.ts";
-import type { Diagnostics } from "./diagnostics.ts";
+import { idOf, introductionOf, refusalOf } from "./members/members.ts";
+import {
+  Call,
+  callRules,
+  changeRules,
+  checkHandler,
+  CONSISTENCIES,
+  readRules,
+  Waiters,
+} from "./call.ts";
+import type { CallOptions, ChangeOptions, ReadOptions } from "./call.ts";
+import type { OpenedMember } from "./driver.ts";
+import { diagnosticsOf, HealthLog, statusOf } from "./status.ts";
+import type { Diagnostics, NodeStatus } from "./status.ts";
 import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
-import { fatalError } from "./failures.ts";
+import { applyError, fatalError } from "./failures.ts";
 import { Handover } from "./members/handover.ts";
-import { HealthLog } from "./health.ts";
-import { LeaderTaskCaller } from "./leader-task.ts";
-import { idOf } from "./members/members.ts";
-import { Membership } from "./members/membership.ts";
+import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
-import { Removal, removedError } from "./members/removal.ts";
-import { statusOf } from "./status.ts";
-import type { NodeStatus } from "./status.ts";
-import { Waiters } from "./waiters.ts";
+import { clusterTimeNow } from "../core/cluster-time.ts";
 
 /** Handles a client connection to this node. Returning `undefined` rejects the connection. */
 export type ClientService<Result, Query, Answer> = (
@@ -426,5 +426,101 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
     if (code === "RAFT_COPIED_DATA") return this.#fail(new RaftError(code, reason));
     this.#driver.onRefused(peer, reason);
     this.#settings.logger.error(`${peer} refuses ${this.id}: ${code}: ${reason}`);
+  }
+}
+
+type TaskDriver = Pick<Driver<unknown, never, never>, "raft" | "members" | "submit">;
+
+/** Calls the option `whileLeading`, and proposes the commands that it returns. */
+class LeaderTaskCaller {
+  readonly #settings: Settings;
+  readonly #driver: TaskDriver;
+  /** When the function was last called. */
+  #calledAt = -Infinity;
+  /** Whether its last command has no result yet. */
+  #isWaiting = false;
+  /** If the command has failed, the function returns it again when it is still due. */
+  readonly #handler: CompletionHandler<unknown> = {
+    completed: () => void (this.#isWaiting = false),
+    failed: () => void (this.#isWaiting = false),
+  };
+
+  constructor(settings: Settings, driver: TaskDriver) {
+    this.#settings = settings;
+    this.#driver = driver;
+  }
+
+  /** Calls the function if it is due. A leader has at least one turn per heartbeat interval. */
+  onTurn(): void {
+    const { raft, members } = this.#driver;
+    const { leadership, lastApplied, now } = raft.state;
+    const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
+    const isDue = now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
+    if (!isReady || !isDue || this.#isWaiting) return;
+    this.#calledAt = now;
+    const command = this.#call({
+      time: clusterTimeNow(raft.state, leadership),
+      formatVersion: members.lowestFormatVersion(leadership),
+    });
+    if (command === undefined) return;
+    this.#isWaiting = true;
+    this.#driver.submit(command, this.#handler, 0);
+  }
+
+  #call(cluster: LedCluster): Uint8Array | undefined {
+    try {
+      const command: unknown = this.#settings.whileLeading(cluster);
+      if (command === undefined || command instanceof Uint8Array) return command;
+      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
+    } catch (cause) {
+      throw applyError("the function whileLeading has failed", cause);
+    }
+  }
+}
+
+type Data = Pick<Settings, "storage" | "stateMachine">;
+
+/** Opens the storage, and the state of a durable state machine. Nothing stays open if this rejects. */
+async function openData({
+  storage,
+  stateMachine,
+  clusterId,
+  name,
+  newStoreId,
+  stateMachineName,
+}: Data &
+  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
+  // If this rejects, do not close the storage: another node may be using it.
+  const opened = await storage.open({
+    clusterId,
+    name,
+    stateMachine: stateMachineName,
+    newStoreId,
+  });
+  if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
+  try {
+    const stateIndex = await stateMachine.durable.open(opened.storeId);
+    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex };
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+}
+
+/**
+ * Only committed commands are flushed, but the log may not know yet that they are committed. If it did not learn that from the
+ * state, a leader could have to wait for a follower that waits for a snapshot, which must not be older than the state.
+ */
+function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {
+  const { hardState } = state;
+  const commitIndex = Math.max(hardState.commitIndex, stateIndex);
+  return { ...state, hardState: { ...hardState, commitIndex } };
+}
+
+async function closeData({ storage, stateMachine }: Data): Promise<void> {
+  try {
+    await stateMachine.durable?.close();
+  } finally {
+    await storage.close();
   }
 }

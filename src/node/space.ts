@@ -17,7 +17,6 @@ import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";
 import { ENTRY_HEADER_BYTES } from "../codec/log-entries.ts";
 import { sizeOf } from "../codec/text.ts";
-import type { Mark } from "./snapshots/log-marks.ts";
 import type { Settings } from "./options.ts";
 
 const KIB = 1024;
@@ -71,7 +70,7 @@ export class Space {
   #acceptedBytes = 0;
   #limitBytes = Infinity;
   /** Log indexes with the value of `#acceptedBytes`, in ascending order. */
-  #marks: Mark[] = [];
+  #marks: { readonly index: LogIndex; readonly bytes: number }[] = [];
   #reclaimAt = 0;
   /** Until when this member refuses snapshots. */
   #refusesUntil = -Infinity;

@@ -1,17 +1,25 @@
-/** The status of a node, with the names of members instead of their ids in the core. */
+/**
+ * Reports for the operator of a node: its status, the diagnostics for a bug report, and warnings about its health. Members have their names
+ * here, instead of their ids in the core.
+ */
 
 import { nameOf } from "../core/founding.ts";
 import { has, isVoter } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import type { RaftState, Resignation } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Driver } from "./driver.ts";
-import { whyNoLeader } from "./health.ts";
 import { describeObstacle } from "./members/members.ts";
 import type { Settings } from "./options.ts";
+import type { RaftOptions } from "../core/options.ts";
+import { version } from "../util/version.ts";
+import type { PastEvent } from "./events.ts";
+import { isStalled } from "../core/health.ts";
+import type { NodeId } from "../core/types.ts";
+import type { Logger } from "../interfaces/logger.ts";
 
 /** Result of `RaftNode.status`. */
 export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor"> {
@@ -36,6 +44,21 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   /** The level of the space on the disk. `undefined` if the storage does not measure it. */
   readonly space: SpaceLevel | undefined;
 }
+
+/** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. */
+export interface Diagnostics {
+  /** Version of this package. */
+  readonly version: string;
+  /** Version of Node, and the operating system. */
+  readonly runtime: string;
+  readonly status: NodeStatus;
+  readonly options: Pick<Settings, "snapshot" | "limits" | "formatVersion"> &
+    Omit<RaftOptions, "id" | "seed">;
+  /** The last changes of the role, the leader and the members, oldest first. */
+  readonly events: readonly PastEvent[];
+}
+
+const CAUSES = "Check whether the network loses large packets (MTU), and whether a disk hangs";
 
 export function statusOf(
   driver: Pick<
@@ -73,6 +96,52 @@ export function statusOf(
   };
 }
 
+export function diagnosticsOf(
+  { raft, snapshot, limits, formatVersion }: Settings,
+  status: NodeStatus,
+  events: readonly PastEvent[],
+): Diagnostics {
+  const { id: _id, seed: _seed, ...options } = raft;
+  return {
+    version: version(),
+    runtime: `Node ${process.version}, ${process.platform} ${process.arch}`,
+    status,
+    options: { ...options, snapshot, limits, formatVersion },
+    events,
+  };
+}
+
+/** Tells the operator why this member has given up its leadership, and which followers make no progress. */
+export class HealthLog {
+  readonly #logger: Logger;
+  #resignation: Resignation | undefined;
+  /** The time of the leader's next check. Followers only become stalled at a check. */
+  #checkAt = 0;
+  #stalled: readonly NodeId[] = [];
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  onTurn(state: Readonly<RaftState>): void {
+    const { resignation, leadership, options } = state;
+    if (resignation !== undefined && !isSame(resignation, this.#resignation))
+      this.#logger.warn(describeResignation(options.id, resignation));
+    this.#resignation = resignation;
+    if (leadership === undefined || leadership.quorumCheckDeadline === this.#checkAt) return;
+
+    this.#checkAt = leadership.quorumCheckDeadline;
+    const stalled = [...leadership.progress.values()].filter((peer) => isStalled(state, peer));
+    for (const { id, matchIndex } of stalled) {
+      if (this.#stalled.includes(id)) continue;
+      this.#logger.warn(
+        `${nameOf(id)} responds to ${nameOf(options.id)}, but stores no entries after ${matchIndex}. ${CAUSES}`,
+      );
+    }
+    this.#stalled = stalled.map(({ id }) => id);
+  }
+}
+
 /**
  * Whether a member has data of the cluster, but does not belong to it, because its addition was cancelled or overwritten. Its
  * own log may still say that it is being added. While a leader sends messages, the member may only have an old part of the log.
@@ -82,4 +151,35 @@ function isOutside(state: Readonly<RaftState>): boolean {
   const configuration = configurationOf(state);
   const isListed = isVoter(configuration, options.id) || has(configuration.learners, options.id);
   return log.lastIndex > 0 && !isListed && now - leaderContact >= options.electionTimeoutMs;
+}
+
+/** Explains why the member has stepped down, as long as no election has followed. */
+function whyNoLeader({
+  resignation,
+  currentTerm,
+  leader,
+  options,
+}: Readonly<RaftState>): string | undefined {
+  const isCurrent = resignation?.term === currentTerm && leader === undefined;
+  return isCurrent ? describeResignation(options.id, resignation) : undefined;
+}
+
+function describeResignation(id: NodeId, { term, reason, members }: Resignation): string {
+  const names = members.map(nameOf).join(", ");
+  const start = `${nameOf(id)} has given up the leadership of term ${term}, because`;
+  switch (reason) {
+    case "silence":
+      return `${start} no majority responds: it has not heard from ${names}`;
+    case "stall":
+      return `${start} its entries make no progress: it gets responses from ${names}, but no acknowledgements. ${CAUSES}`;
+    case "disk":
+      return `${start} a write to its disk takes longer than the election timeout`;
+    case "apply":
+      return `${start} its state machine is stuck at commands that ${names} has applied`;
+  }
+}
+
+/** A leader repeats a handover that has failed. */
+function isSame(one: Resignation, other: Resignation | undefined): boolean {
+  return one.term === other?.term && one.reason === other.reason;
 }

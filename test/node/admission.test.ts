@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { LoggedConfiguration } from "../../src/core/types.ts";
 import type { PeerIdentity } from "../../src/interfaces/transport.ts";
-import { refusalOf } from "../../src/node/members/admission.ts";
+import { refusalOf } from "../../src/node/members/members.ts";
 
 const SELF = { name: "a", nodeId: "a/1", address: "a:1" };
 

@@ -3,7 +3,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Entry } from "../../src/core/types.ts";
-import { LogMarks } from "../../src/node/snapshots/log-marks.ts";
+import { LogMarks } from "../../src/node/snapshots/taker.ts";
 
 function command(index: number, size: number): Entry {
   const payload = Buffer.alloc(size);

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { RaftState } from "../../src/core/state.ts";
 import type { LogIndex, LoggedConfiguration } from "../../src/core/types.ts";
-import { Removal } from "../../src/node/members/removal.ts";
+import { Removal } from "../../src/node/members/membership.ts";
 import type { Settings } from "../../src/node/options.ts";
 import { Cluster } from "../support/cluster.ts";
 import { change, join, membersNamed, namesIn, removed } from "./support/members.ts";

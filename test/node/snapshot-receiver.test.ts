@@ -1,7 +1,7 @@
 /** Tests of `SnapshotReceiver` with chunks that arrive late or out of order. */
 
 import { expect, test } from "vitest";
-import { SnapshotReceiver } from "../../src/node/snapshots/receiver.ts";
+import { SnapshotReceiver } from "../../src/node/snapshots/transfer.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
 import { snapshotAt } from "../core/support/say.ts";

@@ -14,7 +14,7 @@ import { deadlineSignal } from "../../interfaces/clock.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
 import { randomId } from "../../util/random.ts";
-import { clusterUidOf, otherStateMachine } from "./admission.ts";
+import { clusterUidOf, otherStateMachine } from "./members.ts";
 import type { NodeContext } from "../context.ts";
 
 /** Number of election timeouts without a message after which a member counts as not running. */

@@ -13,7 +13,7 @@ import { Call } from "../call.ts";
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
-import type { Waiters } from "../waiters.ts";
+import type { Waiters } from "../call.ts";
 
 type HandoverDriver = Pick<
   Driver<never, never, never>,

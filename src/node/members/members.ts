@@ -1,10 +1,17 @@
 /**
- * Names and addresses. The core knows a member by its id, which is the name and the start of the store id. People and
- * programs know it by its name.
+ * The other members: their names and addresses, and which peers are refused. The core knows a member by its id, which is the name
+ * and the start of the store id. People and programs know it by its name.
  */
 
 import { nameOf } from "../../core/founding.ts";
-import { configurationsSince, isVoter, membersOf } from "../../core/membership.ts";
+import {
+  activeConfiguration,
+  configurationsSince,
+  has,
+  isRemoved,
+  isVoter,
+  membersOf,
+} from "../../core/membership.ts";
 import type { Obstacle } from "../../core/change.ts";
 import type { Configurations } from "../../core/membership.ts";
 import type { Leadership, RaftState } from "../../core/state.ts";
@@ -12,7 +19,8 @@ import type { PeerStatus } from "../../core/status.ts";
 import type { Configuration, Member, MembershipChange, NodeId } from "../../core/types.ts";
 import type { LeaderHint } from "../../errors.ts";
 import type { MemberStatus } from "../../interfaces/members.ts";
-import type { Peer, PeerIdentity } from "../../interfaces/transport.ts";
+import type { Peer, PeerIdentity, PeerRefusal } from "../../interfaces/transport.ts";
+import type { Settings } from "../options.ts";
 
 /** Maximum number of members whose announcements are kept. */
 const MAX_ANNOUNCED = 256;
@@ -220,10 +228,6 @@ export class Members {
   }
 }
 
-function loggedAddress(id: NodeId, configuration: Configuration): string | undefined {
-  return membersOf(configuration).find((member) => member.id === id)?.address;
-}
-
 /** Describes a change of the members for an operator, for example `add n4, remove n3`. */
 export function describeChange({ add, remove }: MembershipChange): string {
   return [
@@ -246,6 +250,81 @@ export function describeObstacle(obstacle: Obstacle): string {
     case "transfer":
       return "the leadership is being transferred";
   }
+}
+
+/** Returns the cluster that the member belongs to according to its disk, or `""` if there is none. */
+export function clusterUidOf({ configurations, log }: Readonly<RaftState>): string {
+  return log.durableIndex > 0 ? activeConfiguration(configurations).clusterUid : "";
+}
+
+/** Returns the introduction of a member for its peers. */
+export function introductionOf(
+  state: Readonly<RaftState>,
+  {
+    name,
+    address,
+    raft,
+    formatVersion,
+    stateMachineName,
+  }: Pick<Settings, "name" | "address" | "raft" | "formatVersion" | "stateMachineName">,
+): PeerIdentity {
+  return {
+    name,
+    nodeId: raft.id,
+    clusterUid: clusterUidOf(state),
+    address,
+    formatVersion,
+    stateMachine: stateMachineName,
+  };
+}
+
+/** Returns the reason why two members cannot belong to one cluster, if they have different state machines. */
+export function otherStateMachine(
+  self: Pick<PeerIdentity, "name" | "address" | "stateMachine">,
+  { name, address, stateMachine = self.stateMachine }: PeerIdentity,
+): PeerRefusal | undefined {
+  if (stateMachine === self.stateMachine) return undefined;
+  const reason =
+    `${self.name} at ${self.address} runs the state machine "${self.stateMachine}", but ${name} at ${address} runs ` +
+    `"${stateMachine}": correct the address or the program of one of them`;
+  return { code: "RAFT_WRONG_STATE_MACHINE", reason };
+}
+
+/**
+ * Returns the reason why the member `self` refuses a peer, or `undefined` if it accepts the peer. It accepts all peers of its
+ * cluster, even unknown ones, because its own configuration may be old. It also accepts members without a cluster, which
+ * ask whether there is one. A member without a cluster accepts all peers with its state machine, because any of them may admit it.
+ */
+export function refusalOf(
+  { configurations, commitIndex }: Pick<RaftState, "configurations" | "commitIndex">,
+  self: Pick<PeerIdentity, "name" | "nodeId" | "address" | "stateMachine">,
+  peer: PeerIdentity,
+): PeerRefusal | undefined {
+  const mismatch = otherStateMachine(self, peer);
+  if (mismatch !== undefined) return mismatch;
+  const isKnown = configurations.some(({ configuration }) =>
+    has(membersOf(configuration), peer.nodeId),
+  );
+  // While one disk replaces the other, both members have the same name.
+  const isOtherDisk = peer.nodeId !== self.nodeId && (peer.clusterUid !== "" || isKnown);
+  if (peer.name === self.name && !isOtherDisk) {
+    const reason = `the members at ${self.address} and ${peer.address} are both called ${self.name}`;
+    return { code: "RAFT_WRONG_NODE", reason };
+  }
+  const { clusterUid } = activeConfiguration(configurations);
+  if (clusterUid === "") return undefined;
+  if (peer.clusterUid !== "" && peer.clusterUid !== clusterUid) {
+    const reason =
+      `${self.name} at ${self.address} and ${peer.name} at ${peer.address} belong to different clusters ` +
+      `(${clusterUid} and ${peer.clusterUid}): correct the address or the data folder of one of them`;
+    return { code: "RAFT_WRONG_CLUSTER", reason };
+  }
+  if (!isRemoved(configurations, commitIndex, peer.nodeId)) return undefined;
+  return { code: "RAFT_REMOVED", reason: `${peer.name} was removed from the cluster` };
+}
+
+function loggedAddress(id: NodeId, configuration: Configuration): string | undefined {
+  return membersOf(configuration).find((member) => member.id === id)?.address;
 }
 
 function namesOf(ids: readonly NodeId[]): string {

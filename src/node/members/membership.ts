@@ -1,6 +1,6 @@
 /**
  * Changes of the members, from the call to the answer. The core carries them out (`core/change.ts`). This file checks a request,
- * translates names to ids, and waits until the new configuration is committed.
+ * translates names to ids, and waits until the new configuration is committed. A member that was removed then stops.
  */
 
 import { nameOf } from "../../core/founding.ts";
@@ -19,8 +19,8 @@ import { configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type {
   Configuration,
-  LogIndex,
   LoggedConfiguration,
+  LogIndex,
   Member,
   MembershipChange,
   NodeId,
@@ -41,13 +41,18 @@ import {
   trueOrFalse,
   validateOptions,
 } from "../../util/check-options.ts";
-import { clusterUidOf, introductionOf, otherStateMachine } from "./admission.ts";
+import {
+  clusterUidOf,
+  describeChange,
+  describeObstacle,
+  introductionOf,
+  otherStateMachine,
+} from "./members.ts";
 import type { Driver } from "../driver.ts";
-import { describeChange, describeObstacle } from "./members.ts";
 import { memberName } from "../options.ts";
 import type { Settings } from "../options.ts";
 import { refusalError } from "../proposals.ts";
-import type { Waiters } from "../waiters.ts";
+import type { Waiters } from "../call.ts";
 
 /** The parts of a `Driver` that are used here. */
 type MembersDriver = Pick<
@@ -384,4 +389,38 @@ function checkChange(change: MemberChange): void {
     ...duplicatesIn("remove", remove),
     ...(add.length + remove.length === 0 ? ["add or remove must name a member"] : []),
   ]);
+}
+
+/** Stops a member that its cluster has removed. */
+export class Removal {
+  readonly #settings: Settings;
+  readonly #driver: Pick<Driver<never, never, never>, "raft">;
+  /** When this member first knew that it was removed. */
+  #removedAt: number | undefined;
+
+  constructor(settings: Settings, driver: Pick<Driver<never, never, never>, "raft">) {
+    this.#settings = settings;
+    this.#driver = driver;
+  }
+
+  /**
+   * Called after each turn. Returns the error with which this member must stop if it was removed. A leader first hands over, and
+   * every member first applies what is committed, so that callers get their answers.
+   */
+  onTurn(): RaftError | undefined {
+    const { configurations, role, commitIndex, lastApplied, leaderContact, now } =
+      this.#driver.raft.state;
+    const { id, electionTimeoutMs } = this.#settings.raft;
+    if (role === "leader" || !isRemoved(configurations, commitIndex, id)) return undefined;
+    this.#removedAt ??= now;
+    // Until then, callers can learn who leads now.
+    const stopAt = Math.max(this.#removedAt, leaderContact) + electionTimeoutMs;
+    if (lastApplied < commitIndex || now < stopAt) return undefined;
+    return removedError(`${this.#settings.name} was removed from the cluster`);
+  }
+}
+
+/** Returns the error that stops a removed member. */
+export function removedError(reason: string): RaftError {
+  return new RaftError("RAFT_REMOVED", `${reason}; to add it again, delete its data first`);
 }
