@@ -5,6 +5,7 @@
 
 import { isNativeAccelerationEnabled, Packr } from "msgpackr";
 import { RaftError } from "../errors.ts";
+import { isObject } from "../util/check-options.ts";
 
 /**
  * `useRecords: false` avoids structures that only msgpackr can read. Without `copyBuffers`, decoded bytes are views of the
@@ -50,6 +51,15 @@ export function decode(bytes: Uint8Array): unknown {
   } catch (cause) {
     throw new RaftError("RAFT_BAD_FRAME", "the bytes are not a MessagePack value", { cause });
   }
+}
+
+/** Replaces the bytes in decoded data by copies, because a view would keep the whole frame in memory. */
+export function detached<Value>(value: Value): Value {
+  if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  if (isObject(value))
+    for (const name in value)
+      if (isObject(value[name])) Reflect.set(value, name, detached(value[name]));
+  return value;
 }
 
 /** Returns a decoded array. Throws `RAFT_BAD_FRAME` if the value is not an array. */

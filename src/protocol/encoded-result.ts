@@ -3,7 +3,8 @@
  * machine returns them, because they may be a part of its state, which later commands change.
  */
 
-import { malformed, decode, encode } from "../codec/msgpack.ts";
+import { decode, detached, encode, malformed } from "../codec/msgpack.ts";
+import { isObject } from "../util/check-options.ts";
 import { MAX_CLIENT_FRAME_BYTES } from "./responses.ts";
 
 /**
@@ -27,6 +28,11 @@ export function encodeResult(value: unknown): EncodedResult {
   return `it has ${bytes.length} bytes; the maximum is ${MAX_RESULT_BYTES}`;
 }
 
+/** Like `encodeResult`, for plain data that never changes. An object or an array needs no encoding of its own then. */
+export function encodeImmutable(value: unknown): EncodedResult | object {
+  return isObject(value) && !(value instanceof Uint8Array) ? value : encodeResult(value);
+}
+
 /**
  * Decodes what a node has sent. Returns the problem if the value could not be sent. Throws `RAFT_BAD_FRAME` if it has another
  * form, for example because the node has another state machine than the client expects.
@@ -35,7 +41,8 @@ export function decodeResult(
   encoded: unknown,
 ): { readonly value: unknown } | { readonly problem: string } {
   if (typeof encoded === "string") return { problem: encoded };
-  if (!(encoded instanceof Uint8Array)) throw malformed("result of a state machine");
+  if (!isObject(encoded)) throw malformed("result of a state machine");
+  if (!(encoded instanceof Uint8Array)) return { value: detached(encoded) };
   // Decoded bytes are views. Without the copy, they would keep the whole frame in memory.
   return { value: decode(new Uint8Array(encoded)) };
 }

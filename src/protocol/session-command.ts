@@ -94,9 +94,9 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | undefi
   }
 }
 
-/** Returns the first byte of the payload of a numbered command, without decoding it. Returns `undefined` for other commands. */
-export function firstPayloadByte(bytes: Uint8Array): number | undefined {
-  return bytes[0] === CODES.command ? bytes[HEADER_BYTES.command] : undefined;
+/** Returns a view of the payload if this is a numbered command. It is faster than `decodeSessionCommand`, and checks nothing else. */
+export function payloadIn(bytes: Uint8Array): Uint8Array | undefined {
+  return bytes[0] === CODES.command ? bytes.subarray(HEADER_BYTES.command) : undefined;
 }
 
 function readSessionCommand(reader: ByteReader): SessionCommand | undefined {

@@ -62,14 +62,11 @@ const OPENED = 1;
 const CLOSED = 2;
 const REFUSED = 3;
 
-/** Converts a result to plain data. `toPlain` converts the result of the command in it. */
-export function sessionResultToArray<Result>(
-  outcome: SessionResult<Result>,
-  toPlain: (result: Result) => unknown,
-): readonly unknown[] {
+/** Converts a result to plain data. The result of the command in it must be plain data already. */
+export function sessionResultToArray(outcome: SessionResult<unknown>): readonly unknown[] {
   switch (outcome.type) {
     case "applied":
-      return [APPLIED, outcome.index, toPlain(outcome.result)];
+      return [APPLIED, outcome.index, outcome.result];
     case "opened":
       return [OPENED, outcome.sessionId];
     case "closed":

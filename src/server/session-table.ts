@@ -7,17 +7,17 @@
  * ordered table. Saved sessions are not modified any more. When one of them is used again, a copy takes its place.
  */
 
-import { arrayFrom, decode, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
+import { ByteReader, ByteWriter } from "../codec/bytes.ts";
+import { arrayFrom, decode, detached, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
-import { ByteReader, ByteWriter } from "../codec/bytes.ts";
-import { LargeResults, MAX_SMALL_BYTES } from "./large-results.ts";
-import type { LargeResult } from "./large-results.ts";
 import { roughSizeOf } from "../protocol/responses.ts";
-import { Ring } from "../util/ring.ts";
+import type { AppliedResult, Refused } from "../protocol/session-result.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import type { Queued } from "../util/linked-queue.ts";
-import type { AppliedResult, Refused } from "../protocol/session-result.ts";
+import { Ring } from "../util/ring.ts";
+import { LargeResults, MAX_SMALL_BYTES } from "./large-results.ts";
+import type { LargeResult } from "./large-results.ts";
 
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;
@@ -75,14 +75,6 @@ export class Session<Result> implements Queued<Session<Result>> {
 
 type SessionUse = Pick<Session<unknown>, "id" | "key" | "lastActive" | "lastIndex">;
 
-/** Converts results to plain data for snapshots, and back. */
-export interface ResultCodec<Result> {
-  /** Converts a result that the state machine has just returned, before it is kept. By default it is kept as it is. */
-  keep?(result: Result): Result;
-  toPlain(result: Result): unknown;
-  fromPlain(value: unknown): Result;
-}
-
 /** Log index of a command and its cluster time in milliseconds. */
 interface Moment {
   readonly index: LogIndex;
@@ -96,15 +88,11 @@ export type SavedItem<Result> =
   | { readonly type: "total"; readonly bytes: number };
 
 /** Returns the table in which `SessionTable` saves its content. */
-export function savedSessionsIn<Result>(
-  tables: Tables,
-  codec: ResultCodec<Result>,
-): Table<SavedItem<Result>> {
-  return tables.table("sessions", savedItemCodec(codec));
+export function savedSessionsIn<Result>(tables: Tables): Table<SavedItem<Result>> {
+  return tables.table("sessions", savedItemCodec<Result>());
 }
 
 export class SessionTable<Result> {
-  readonly #codec: ResultCodec<Result>;
   readonly #saved: Table<SavedItem<Result>>;
   readonly #sessions = new Map<LogIndex, Session<Result>>();
   readonly #large: LargeResults<Result>;
@@ -120,21 +108,17 @@ export class SessionTable<Result> {
   /** The same sessions again, the least recently used one first. */
   readonly #byUse = new LinkedQueue<Session<Result>>();
 
-  constructor(codec: ResultCodec<Result>, saved: Table<SavedItem<Result>>, largeBytes: number = 0) {
-    this.#codec = codec;
+  constructor(saved: Table<SavedItem<Result>>, largeBytes: number = 0) {
     this.#saved = saved;
     this.#large = new LargeResults(largeBytes, (index) => saved.delete(`large/${index}`));
   }
 
   /** Reads the sessions that were saved. */
-  static async load<Result>(
-    codec: ResultCodec<Result>,
-    saved: Table<SavedItem<Result>>,
-  ): Promise<SessionTable<Result>> {
+  static async load<Result>(saved: Table<SavedItem<Result>>): Promise<SessionTable<Result>> {
     const items: SavedItem<Result>[] = [];
     for await (const [, item] of saved.range()) items.push(item);
     const total = items.find((item) => item.type === "total")?.bytes;
-    const table = new SessionTable(codec, saved, total);
+    const table = new SessionTable(saved, total);
     table.#saves = 1;
     for (const item of items)
       if (item.type === "large") table.#large.restore(item.index, item.large);
@@ -216,9 +200,8 @@ export class SessionTable<Result> {
   }
 
   /** Stores the result of a command that was executed, and returns the answer to it. Must be called in log order. */
-  fill(record: CachedResult<Result>, returned: Result): AppliedResult<Result> {
-    const result = this.#codec.keep === undefined ? returned : this.#codec.keep(returned);
-    const bytes = roughSizeOf(this.#codec.toPlain(result));
+  fill(record: CachedResult<Result>, result: Result): AppliedResult<Result> {
+    const bytes = roughSizeOf(result);
     if (bytes <= MAX_SMALL_BYTES) {
       record.result = result;
       return record as AppliedResult<Result>;
@@ -276,61 +259,59 @@ const LARGE = 1;
 const TOTAL = 2;
 
 /** Encodes an item as an array that begins with its kind. Results that are large or not kept are omitted from a session. */
-function savedItemCodec<Result>(codec: ResultCodec<Result>): ValueCodec<SavedItem<Result>> {
+function savedItemCodec<Result>(): ValueCodec<SavedItem<Result>> {
   return {
     encode(item) {
       switch (item.type) {
         case "session":
-          return encode([SESSION, ...fieldsOf(item.session, codec)]);
+          return encode([SESSION, ...fieldsOf(item.session)]);
         case "large":
-          return encode([LARGE, item.index, item.large.start, codec.toPlain(item.large.result)]);
+          return encode([LARGE, item.index, item.large.start, item.large.result]);
         case "total":
           return encode([TOTAL, item.bytes]);
       }
     },
     decode(bytes) {
       const [kind, ...fields] = arrayFrom(decode(bytes));
-      if (kind === SESSION) return { type: "session", session: sessionFrom(fields, codec) };
+      if (kind === SESSION) return { type: "session", session: sessionFrom(fields) };
       if (kind === TOTAL) return { type: "total", bytes: naturalFrom(fields[0]) };
       if (kind !== LARGE) throw malformed("item of the sessions");
-      const large = { start: naturalFrom(fields[1]), result: codec.fromPlain(fields[2]) };
+      const large = { start: naturalFrom(fields[1]), result: detached(fields[2] as Result) };
       return { type: "large", index: naturalFrom(fields[0]), large };
     },
   };
 }
 
-function fieldsOf<Result>(session: Session<Result>, codec: ResultCodec<Result>): unknown[] {
+function fieldsOf<Result>(session: Session<Result>): unknown[] {
   const { id, key, lastActive, lastIndex, results } = session;
   const records = [...results.entries()].map(([sequence, record]) =>
-    hasResult(record)
-      ? [sequence, record.index, codec.toPlain(record.result)]
-      : [sequence, record.index],
+    hasResult(record) ? [sequence, record.index, record.result] : [sequence, record.index],
   );
   return [id, bytesOf(key), lastActive, lastIndex, results.lowest, records];
 }
 
-function sessionFrom<Result>(
-  [id, key, lastActive, lastIndex, lowest, records]: readonly unknown[],
-  codec: ResultCodec<Result>,
-): Session<Result> {
+function sessionFrom<Result>([
+  id,
+  key,
+  lastActive,
+  lastIndex,
+  lowest,
+  records,
+]: readonly unknown[]): Session<Result> {
   if (lowest === 0) throw malformed("session");
   const results = new Ring<CachedResult<Result>>(naturalFrom(lowest));
-  for (const fields of arrayFrom(records)) addResult(results, codec, arrayFrom(fields));
+  for (const fields of arrayFrom(records)) addResult(results, arrayFrom(fields));
   const use = { lastActive: naturalFrom(lastActive), lastIndex: naturalFrom(lastIndex) };
   return new Session({ id: naturalFrom(id), key: keyFrom(key), ...use }, results, 0);
 }
 
-function addResult<Result>(
-  results: Ring<CachedResult<Result>>,
-  codec: ResultCodec<Result>,
-  fields: readonly unknown[],
-): void {
+function addResult<Result>(results: Ring<CachedResult<Result>>, fields: readonly unknown[]): void {
   const sequence = naturalFrom(fields[0]);
   const fits = sequence >= results.lowest && sequence - results.lowest < MAX_WINDOW;
   if (!fits || results.get(sequence) !== undefined) throw malformed("session");
   const record = newRecord<Result>(naturalFrom(fields[1]));
   results.set(sequence, record);
-  if (fields.length > 2) record.result = codec.fromPlain(fields[2]);
+  if (fields.length > 2) record.result = detached(fields[2] as Result);
 }
 
 /** Encodes a key as bytes, because MessagePack would return it as a number and lose some of its bits. */

@@ -16,7 +16,6 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import type { Wait } from "../interfaces/waiting.ts";
 import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type {
   AppliedCommand,
@@ -25,11 +24,24 @@ import type {
   StateMachine,
 } from "../interfaces/state-machine.ts";
 import type { Table, Tables } from "../interfaces/tables.ts";
+import type { Wait } from "../interfaces/waiting.ts";
+import {
+  decodeSessionCommand,
+  DEFAULT_RESULTS_PER_SESSION,
+  encodeSessionCommand,
+} from "../protocol/session-command.ts";
+import type { NumberedCommand, SessionReference } from "../protocol/session-command.ts";
+import type {
+  Refused,
+  SessionClosed,
+  SessionOpened,
+  SessionResult,
+} from "../protocol/session-result.ts";
 import { loadWhenOpen } from "../tables/load-when-open.ts";
 import { memoryTables } from "../tables/memory.ts";
 import { splitSnapshots } from "../tables/records.ts";
-import { isPromise } from "../util/promises.ts";
 import {
+  anyFunction,
   checkOptions,
   hasMethods,
   integer,
@@ -37,20 +49,9 @@ import {
   withDefaults,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import {
-  decodeSessionCommand,
-  DEFAULT_RESULTS_PER_SESSION,
-  encodeSessionCommand,
-} from "../protocol/session-command.ts";
-import type { SessionReference, NumberedCommand } from "../protocol/session-command.ts";
-import type {
-  Refused,
-  SessionClosed,
-  SessionOpened,
-  SessionResult,
-} from "../protocol/session-result.ts";
+import { isPromise } from "../util/promises.ts";
 import { MAX_WINDOW, newRecord, savedSessionsIn, SessionTable } from "./session-table.ts";
-import type { CachedResult, ResultCodec, SavedItem, Session } from "./session-table.ts";
+import type { CachedResult, SavedItem, Session } from "./session-table.ts";
 import { savedMarksIn, Timeline } from "./timeline.ts";
 import type { SavedMarks } from "./timeline.ts";
 
@@ -72,11 +73,8 @@ export interface SessionOptions<Result> {
    * sessions together are kept.
    */
   readonly maxResultsPerSession?: number | undefined;
-  /**
-   * Converts results to plain data for snapshots, and back. Only needed if MessagePack cannot encode the results as
-   * they are.
-   */
-  readonly results?: ResultCodec<Result> | undefined;
+  /** Converts a result that the state machine has just returned to the plain data that is kept. By default it is kept as it is. */
+  readonly keep?: ((result: Result) => Result) | undefined;
   /**
    * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
    * on disk.
@@ -90,7 +88,7 @@ const defaults = {
   maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
 };
 
-/** The rules of all options except `results` and `tables`. */
+/** The rules of all options except `keep` and `tables`. */
 export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResultsPerSession"> = {
   sessionTimeoutMs: integer(1),
   // Far below the maximum size of a `Map`. Exceeding that size would throw an exception on every member.
@@ -140,7 +138,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly formatVersion: number | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
   readonly #limits: typeof defaults;
-  readonly #codec: ResultCodec<Result>;
+  readonly #keep: (result: Result) => Result;
   /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
   #tables: Tables;
   readonly #isShared: boolean;
@@ -157,7 +155,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
     checkOptions(options, {
       ...sessionRules,
-      results: hasMethods("toPlain", "fromPlain"),
+      keep: anyFunction,
       tables: hasMethods("table", "snapshot", "restore"),
     });
     if (machine.durable !== undefined && options.tables === undefined)
@@ -168,14 +166,11 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
       throwIfInvalid(["the tables are on disk, so the state machine needs their property durable"]);
     this.#machine = machine;
     this.#limits = withDefaults(options, defaults);
-    this.#codec = options.results ?? {
-      toPlain: (result) => result,
-      fromPlain: (value) => value as Result,
-    };
+    this.#keep = options.keep ?? ((result) => result);
     this.#isShared = options.tables !== undefined;
     this.#tables = options.tables ?? memoryTables();
-    this.#saved = savedSessionsIn(this.#tables, this.#codec);
-    this.#table = new SessionTable(this.#codec, this.#saved);
+    this.#saved = savedSessionsIn(this.#tables);
+    this.#table = new SessionTable(this.#saved);
     this.name = machine.name;
     this.#timeline = timeline;
     this.#marks = savedMarksIn(this.#tables);
@@ -245,7 +240,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     } else {
       const { first, rest } = splitSnapshots(chunks);
       const tables = memoryTables();
-      const saved = savedSessionsIn(tables, this.#codec);
+      const saved = savedSessionsIn<Result>(tables);
       const marks = savedMarksIn(tables);
       await tables.restore(first);
       await this.#machine.restore(rest);
@@ -257,7 +252,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   async #load(): Promise<void> {
-    this.#table = await SessionTable.load(this.#codec, this.#saved);
+    this.#table = await SessionTable.load(this.#saved);
     this.#timeline.load(this.#marks);
   }
 
@@ -279,7 +274,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
         case "applied": {
           const isCopy = outcome.index !== fresh[next]?.index;
           if (isCopy) return this.#table.answerOf(outcome);
-          return this.#table.fill(outcome, results[next++] as Result);
+          return this.#table.fill(outcome, this.#keep(results[next++] as Result));
         }
         default:
           return outcome;

@@ -5,37 +5,64 @@ import type { Clock } from "../interfaces/clock.ts";
 import { stateMachineMethods } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
+import { payloadIn } from "../protocol/session-command.ts";
+import { sessionResultToArray } from "../protocol/session-result.ts";
 import {
+  anyFunction,
   checkOptions,
   hasMethods,
   integer,
   spreadGroup,
   throwIfInvalid,
+  trueOrFalse,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { encodeResult } from "../protocol/encoded-result.ts";
 import { serveClient } from "./server.ts";
 import type { ClientHost } from "./server.ts";
-import { sessionResultToArray } from "../protocol/session-result.ts";
-import type { SessionResult } from "../protocol/session-result.ts";
-import type { ResultCodec } from "./session-table.ts";
 import { sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 
-/** Options for `withClients`. The session options must be the same on every member; see `SessionOptions`. */
-export interface WithClientsOptions extends Omit<SessionOptions<unknown>, "results"> {
+/** Options of every member that serves clients. The session options must be the same on every member; see `SessionOptions`. */
+export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
   /** Used to send the responses of one turn together. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /** Maximum number of unanswered requests per client connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
 }
 
-export const withClientsRules: Rules<keyof WithClientsOptions> = {
+/** Options for `withClients`. */
+export interface WithClientsOptions<Query = unknown> extends ServerOptions {
+  /**
+   * Checks the query of a client, and returns it for the state machine. It refuses a query by throwing a `RaftError`, which the client
+   * receives. Default: the state machine gets every query.
+   */
+  readonly parseQuery?: ((value: unknown) => Query) | undefined;
+  /**
+   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw, whatever the bytes
+   * are. By default, none can.
+   */
+  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  /**
+   * Promises that all results and answers are plain data of at most 8 MiB, and that nothing changes them later. Then only the member that sends
+   * an object encodes it, instead of every member at once. It must be the same on every member. Default false.
+   */
+  readonly immutableResults?: boolean | undefined;
+}
+
+export const serverRules: Rules<keyof ServerOptions> = {
   clock: hasMethods(...clockMethods),
   maxOutstanding: integer(1),
   tables: hasMethods("table", "snapshot", "restore"),
   ...sessionRules,
+};
+
+const rules: Rules<keyof WithClientsOptions> = {
+  ...serverRules,
+  parseQuery: anyFunction,
+  canWait: anyFunction,
+  immutableResults: trueOrFalse,
 };
 
 /** The options `stateMachine` and `onClient` of `RaftNode.start`. */
@@ -55,7 +82,7 @@ export interface MachineWithClients<Result = unknown, Query = unknown, Answer = 
  *
  * **Results and answers must be plain data** of at most 8 MiB: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
  * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
- * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine should check them, because a
+ * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine or `parseQuery` should check them, because a
  * client can send any query.
  *
  * `RaftNode.propose` and `RaftNode.read` work as usual. Their results and answers can be any data.
@@ -71,50 +98,40 @@ export interface MachineWithClients<Result = unknown, Query = unknown, Answer = 
  */
 export function withClients<Result, Query, Answer>(
   stateMachine: StateMachine<Result, Query, Answer>,
-  options: WithClientsOptions = {},
+  options: WithClientsOptions<Query> = {},
 ): MachineWithClients<Result, Query, Answer> {
   throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
-  checkOptions(options, withClientsRules);
-  const served = serving(stateMachine, options, {
-    // Only encoded results are kept, so only these are converted.
-    results: {
-      keep: (result) => encodeResult(result) as Result,
-      toPlain: (result) => result,
-      fromPlain: (value) => value as Result,
-    },
-    // The state machine checks the query.
-    parseQuery: (value) => value as Query,
-    answerToPlain: encodeResult,
-  });
-  return spreadGroup("withClients", served);
-}
-
-/** Converts what a state machine and its clients exchange to plain data, and back. */
-interface ClientFormat<Result, Query, Answer> {
-  readonly results: ResultCodec<Result>;
-  /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
-  readonly parseQuery: (value: unknown) => Query;
-  readonly answerToPlain: (answer: Answer) => unknown;
-  /** Returns whether an encoded session command can wait for a short time, to be written together with others. By default, none can. */
-  readonly canWait?: (command: Uint8Array) => boolean;
-}
-
-/** Like `withClients`, but the state machine has a format of its own. The options must be valid. */
-export function serving<Result, Query, Answer>(
-  stateMachine: StateMachine<Result, Query, Answer>,
-  { clock = systemClock, maxOutstanding, ...sessions }: WithClientsOptions,
-  { results, parseQuery, answerToPlain, canWait }: ClientFormat<Result, Query, Answer>,
-): MachineWithClients<Result, Query, Answer> {
-  const resultToPlain = (result: Result): unknown => results.toPlain(result);
-  const toPlain = (result: SessionResult<Result>): unknown =>
-    sessionResultToArray(result, resultToPlain);
+  checkOptions(options, rules);
+  const {
+    clock = systemClock,
+    maxOutstanding,
+    parseQuery,
+    canWait,
+    immutableResults,
+    ...sessions
+  } = options;
+  const encode = immutableResults === true ? encodeImmutable : encodeResult;
   const timeline = new Timeline();
-  const formats = { parseQuery, toPlain, answerToPlain };
-  const server = { ...formats, clock, canWait, maxOutstanding, timeline };
-  const machine = withSessions(stateMachine, { ...sessions, results }, timeline);
-  return {
+  const server = {
+    clock,
+    maxOutstanding,
+    timeline,
+    parseQuery: parseQuery ?? ((value: unknown) => value as Query),
+    // The result in it was encoded when the session kept it.
+    toPlain: sessionResultToArray,
+    answerToPlain: encode,
+    canWait:
+      canWait &&
+      ((bytes: Uint8Array) => {
+        const command = payloadIn(bytes);
+        return command !== undefined && canWait(command);
+      }),
+  };
+  const keep = (result: Result): Result => encode(result) as Result;
+  const machine = withSessions(stateMachine, { ...sessions, keep }, timeline);
+  return spreadGroup<MachineWithClients<Result, Query, Answer>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer>,
     onClient: (host, connection) => serveClient(host, connection, server),
-  };
+  });
 }

@@ -1,7 +1,9 @@
 /** Tests of the client's calls for leases, locks and lists with a real member. */
 
 import { expect, test } from "vitest";
+import { RaftClient } from "../../src/client/client.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
+import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
 import { SoloMember } from "./support/solo-member.ts";
 
 async function start() {
@@ -99,6 +101,22 @@ test("the lists of a queue say when its jobs are due, and have dead letters of m
     { reason: "no", attempts: 1 },
   ]);
   await stop();
+});
+
+test("a RaftClient can read the store like any other state machine, which refuses invalid queries", async () => {
+  const member = await SoloMember.start();
+  const { clock, node } = member;
+  const client = KvClient.connect(member.clientOptions());
+  const plain = RaftClient.connect({ ...member.clientOptions(), stateMachine: STORE_NAME });
+  await clock.settle(client.put("k", Uint8Array.of(7)));
+
+  const { answer } = await clock.settle(plain.read({ type: "get", key: "k" }));
+  expect(answer).toMatchObject({ found: { value: Uint8Array.of(7) } });
+  await expect(clock.settle(plain.read({ type: "get" }))).rejects.toMatchObject({
+    code: "RAFT_INVALID_COMMAND",
+  });
+
+  await clock.settle(Promise.all([client.close(), plain.close(), node.stop()]));
 });
 
 test("clients that wait for changes and locks take no places of other reads", async () => {

@@ -216,11 +216,13 @@ test("a snapshot shows the sessions at its index, even if they are used while it
 /** Returns the maximum number of results that a single step of a snapshot encodes. */
 async function maxResultsPerStep(sessions: number): Promise<number> {
   let encoded = 0;
-  const results = {
-    toPlain: (result: string) => ((encoded += 1), result),
-    fromPlain: String,
-  };
-  const machine = withSessions(new Echo(), { results, maxSessions: sessions });
+  const counting = (text: string) => ({
+    get text(): string {
+      encoded += 1;
+      return text;
+    },
+  });
+  const machine = withSessions(new Echo(), { keep: counting as never, maxSessions: sessions });
   const ids = Array.from({ length: sessions }, (_, at) => at + 1);
   await machine.apply(logOf(ids.map(open)));
   await machine.apply(

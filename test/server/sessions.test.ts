@@ -391,7 +391,7 @@ describe("limits and options", () => {
         { maxSessions: "5" },
         'maxSessions must be a whole number from 1 to 1048576, not "5"',
       ],
-      [counter, { results: { toPlain: String } }, "results must be an object with the methods"],
+      [counter, { keep: 5 }, "keep must be a function"],
     ];
     for (const [machine, options, mention] of refused) {
       const make = (): unknown => withSessions(machine as Counter, options as object);
@@ -404,7 +404,7 @@ describe("limits and options", () => {
     const refused: [options: unknown, mention: string][] = [
       [null, "the options must be an object, not null"],
       [{ maxKeys: 5 }, "maxKeys is not an option"],
-      [{ results: undefined }, "results is not an option"],
+      [{ parseQuery: undefined }, "parseQuery is not an option"],
       [
         { clock: 5 },
         "clock must be an object with the methods now, wallTime, setTimer, defer, soon, not 5",

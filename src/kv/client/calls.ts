@@ -2,6 +2,7 @@
 
 import type { Calls } from "../../client/calls.ts";
 import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import { detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
@@ -10,7 +11,6 @@ import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
 import { encodeCommand } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
-import { detached } from "../protocol/plain.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { pause } from "./call-limit.ts";

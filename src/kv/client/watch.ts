@@ -2,6 +2,8 @@
 
 import type { Calls } from "../../client/calls.ts";
 import type { CallOptions } from "../../client/options.ts";
+import { detached } from "../../codec/msgpack.ts";
+import { compareText } from "../../codec/text.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, rejection } from "../../errors.ts";
 import {
@@ -12,10 +14,8 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
-import { compareText } from "../../codec/text.ts";
 import { changesFrom, prefixRule } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
-import { detached } from "../protocol/plain.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
 import { isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
 import { Events } from "./call-limit.ts";

@@ -1,6 +1,7 @@
 /** The moments at which something expires, in order of time. They are replicated state. */
 
-import type { Table, Tables, ValueCodec } from "../../interfaces/tables.ts";
+import type { Table, Tables } from "../../interfaces/tables.ts";
+import { keyOnlyCodec } from "./record-codecs.ts";
 
 /** Something that expires. */
 export interface Deadline {
@@ -9,12 +10,6 @@ export interface Deadline {
   readonly kind: "key" | "lease" | "job" | "queue";
   readonly id: string;
 }
-
-/** For records that have a key, but no value. */
-export const keyOnlyCodec: ValueCodec<true> = {
-  encode: () => new Uint8Array(0),
-  decode: () => true,
-};
 
 /** Number of digits of every safe integer, with leading zeros. */
 const TIME_DIGITS = 16;

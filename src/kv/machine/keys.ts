@@ -1,13 +1,11 @@
 /** The keys of the store: an ordered map from keys to values, each with the log index of its last write. */
 
 import type { LogIndex } from "../../core/types.ts";
-import type { Table, Tables, ValueCodec } from "../../interfaces/tables.ts";
-import { decode, encode } from "../../codec/msgpack.ts";
+import type { Table, Tables } from "../../interfaces/tables.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
 import type { Expiry, KvOperation, RangeQuery } from "../protocol/keys.ts";
 import { changeBy } from "../protocol/new-value.ts";
-import { detached, plainCodec } from "../protocol/plain.ts";
 import { LOST, OK, OVERLOADED } from "../protocol/results.ts";
 import type {
   KvEntry,
@@ -16,23 +14,14 @@ import type {
   VersionedValue,
 } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Leases } from "./leases.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
+import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
-
-/** Leaves out the names of the fields, because a store can have very many keys. */
-export const versionedValueCodec: ValueCodec<VersionedValue> = {
-  encode: ({ value, index }) => encode([value, index]),
-  decode(bytes) {
-    const [value, index] = detached(decode(bytes) as [KvValue, LogIndex]);
-    return { value, index };
-  },
-};
 
 export class Keys {
   readonly #table: Table<VersionedValue>;

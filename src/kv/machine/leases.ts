@@ -6,11 +6,10 @@
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
 import type { GrantLeaseCommand } from "../protocol/leases.ts";
-import { plainCodec } from "../protocol/plain.ts";
-import { keyOnlyCodec } from "./deadlines.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
+import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
 
 /** Maximum number of keys, locks and waiting requests that belong to one lease. */
 export const MAX_REFERENCES = 10_000;

@@ -13,11 +13,11 @@ import type {
   RequestId,
   RequestState,
 } from "../protocol/locks.ts";
-import { plainCodec } from "../protocol/plain.ts";
 import type { Leases } from "./leases.ts";
 import { appendTo, removeFrom } from "./linked-records.ts";
 import type { LinkedList, Links, Relink } from "./linked-records.ts";
 import type { Moment } from "./moment.ts";
+import { plainCodec } from "./record-codecs.ts";
 
 /** A lock that is held. A free lock has no record. */
 export interface Lock extends LinkedList {

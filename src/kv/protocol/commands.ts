@@ -110,9 +110,9 @@ export function inspectCommand(bytes: Uint8Array): { readonly type: string } | u
   return decodeCommand(bytes, FORMAT_VERSION);
 }
 
-/** Returns whether a member can delay the command that begins with this byte; see `Declaration.canWait`. */
-export function canWait(firstByte: number | undefined): boolean {
-  return firstByte === CAN_WAIT;
+/** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */
+export function canWait(bytes: Uint8Array): boolean {
+  return bytes[0] === CAN_WAIT;
 }
 
 /** Says whether a command goes on while a disk is full. */

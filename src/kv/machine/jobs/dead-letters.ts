@@ -2,7 +2,7 @@
 
 import type { Table, Tables } from "../../../interfaces/tables.ts";
 import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
-import { plainCodec } from "../../protocol/plain.ts";
+import { plainCodec } from "../record-codecs.ts";
 import { keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 

@@ -9,7 +9,6 @@ import type { Table, Tables } from "../../../interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import { Cron } from "../../protocol/cron.ts";
 import type { QueryForJobs } from "../../protocol/jobs.ts";
-import { plainCodec } from "../../protocol/plain.ts";
 import { FULL, OK } from "../../protocol/results.ts";
 import type {
   ClockCommand,
@@ -19,6 +18,7 @@ import type {
   SetScheduleCommand,
 } from "../../protocol/schedules.ts";
 import type { Moment } from "../moment.ts";
+import { plainCodec } from "../record-codecs.ts";
 import type { Jobs } from "./jobs.ts";
 
 /** Maximum number of schedules. */
