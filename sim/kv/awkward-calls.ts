@@ -6,10 +6,10 @@
 import { Calls } from "../../src/client/calls.ts";
 import type { Accept } from "../../src/client/calls.ts";
 import type { ClientOptions, ReadCallOptions } from "../../src/client/options.ts";
-import { pause } from "../../src/kv/client/call-limit.ts";
 import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
 import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
+import { pause } from "../../src/util/scope.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */
 const MAX_DELAY_MS = 400;

@@ -1,15 +1,14 @@
 /** Programs that follow keys: with a watch, with a cache, and as instances of a service that know each other. */
 
 import { isRaftError } from "../../src/errors.ts";
-import { deadlineSignal } from "../../src/interfaces/clock.ts";
 import type { LogIndex } from "../../src/core/types.ts";
-import { pause } from "../../src/kv/client/call-limit.ts";
 import type { KvValue } from "../../src/kv/protocol/values.ts";
 import type { KvService } from "../../src/kv/client/registry.ts";
 import type { KvEvent } from "../../src/kv/client/watch.ts";
 import { settle } from "./lock-programs.ts";
 import { broken, LEASE_TTL_MS, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
+import { pause, Scope } from "../../src/util/scope.ts";
 
 const CACHED = "cached/";
 const SERVICE = "api";
@@ -34,13 +33,13 @@ export async function* watch(process: Process): AsyncGenerator<Step, Step> {
     after = index;
   };
   const { clusterUid } = await kv.status({ timeoutMs });
-  const first = deadlineSignal(clock, timeoutMs / 2, undefined);
+  const first = new Scope(clock).endAfter(timeoutMs / 2);
   for await (const event of kv.watch({ prefix: "", signal: first.signal })) {
     apply(event);
     const { type, index } = event;
     yield { index, answer: `delivers the ${type}`, isState: type === "state", copy };
   }
-  const second = deadlineSignal(clock, timeoutMs / 2, undefined);
+  const second = new Scope(clock).endAfter(timeoutMs / 2);
   for await (const event of store.watch({ prefix: "", after, signal: second.signal })) {
     // The log index of another cluster has no meaning.
     if (process.onlyCluster() !== clusterUid) break;

@@ -1,12 +1,11 @@
 /** Programs that compete for locks, for the permits of a semaphore, and in an election. */
 
 import { isRaftError } from "../../src/errors.ts";
-import { deadlineSignal } from "../../src/interfaces/clock.ts";
-import { pause } from "../../src/kv/client/call-limit.ts";
 import { LockHandle } from "../../src/kv/client/locks.ts";
 import type { HeldLock, KvLock } from "../../src/kv/client/locks.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, LOCK, says } from "./process.ts";
 import type { Holding, Process, Step } from "./process.ts";
+import { pause, Scope } from "../../src/util/scope.ts";
 
 /** A lock, and the rules for its holders. */
 type Claim = Omit<Holding, "token" | "leases">;
@@ -43,7 +42,7 @@ export async function* elect(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, note } = process;
   const isKept = await process.watchLease();
   const election = store.election(ELECTION, { value: number });
-  const time = deadlineSignal(clock, rng.between(200, 3 * LEASE_TTL_MS), ending);
+  const time = new Scope(clock, ending).endAfter(rng.between(200, 3 * LEASE_TTL_MS));
   const leaving = new AbortController();
   const watching = watchLeaders(process, election.watch({ signal: leaving.signal }));
   const claim = { name: ELECTION_KEY, maxHolders: 1, announces: number };
@@ -88,7 +87,7 @@ async function takeTurn(process: Process, claim: Claim): Promise<"killed" | unde
   const shared = lockOf(process, claim);
   // An impatient request ends at any moment, also while the lock is being granted.
   const timeoutMs = rng.pick([rng.between(1, 30), rng.between(30, 500), process.timeoutMs, 10_000]);
-  const time = deadlineSignal(clock, timeoutMs, process.ending);
+  const time = new Scope(clock, process.ending).endAfter(timeoutMs);
   const options = rng.chance(500_000) ? { timeoutMs } : { signal: time.signal };
   try {
     if (rng.chance(400_000)) {

@@ -1,7 +1,6 @@
 /** Programs of clients. Each one uses a feature of the store as an application does, with several calls. */
 
 import { isRaftError } from "../../src/errors.ts";
-import { pause } from "../../src/kv/client/call-limit.ts";
 import type { Expectation } from "../../src/kv/protocol/keys.ts";
 import type { TransactionClient } from "../../src/kv/client/transactions.ts";
 import type { ProgramType } from "../schedule/schedule.ts";
@@ -10,6 +9,7 @@ import { elect, lock } from "./lock-programs.ts";
 import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 import { work } from "./worker-program.ts";
+import { pause } from "../../src/util/scope.ts";
 
 /** Each step is an operation of its own. */
 type Program = (process: Process) => AsyncGenerator<Step, Step>;

@@ -3,13 +3,13 @@
  * effects of each job show whether it was done exactly once.
  */
 
-import { pause } from "../../src/kv/client/call-limit.ts";
 import type { JobHandler, KvJob } from "../../src/kv/client/jobs/attempt.ts";
 import { saga } from "../../src/kv/client/jobs/saga.ts";
 import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
+import { pause } from "../../src/util/scope.ts";
 
 /** Time limit of each call in milliseconds. */
 const CALL_MS = 2000;

@@ -9,14 +9,15 @@
  */
 
 import { messageOf, RaftError } from "../errors.ts";
-import { onAbort } from "../util/abort.ts";
-import type { Clock, Deadline, Timer } from "../interfaces/clock.ts";
+import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { decodeResponses } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, TimelineInfo } from "../protocol/responses.ts";
 import { bodyBytes, encodeRequests } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import { Ring } from "../util/ring.ts";
+import { onAbort } from "../util/scope.ts";
+import type { Scope } from "../util/scope.ts";
 
 /** Number of bytes of a request for which its answer may take a millisecond longer. */
 const BYTES_PER_MS = 1024;
@@ -78,7 +79,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   /** The owners of the requests that wait for a change, by id. */
   readonly #waiting = new Map<number, Owner>();
   /** Time limit for connecting. Only set while the client connects. */
-  #attempt: Deadline | undefined;
+  #attempt: Scope | undefined;
   #connection: Connection | undefined;
   #timer: Timer | undefined;
   /** When the oldest request was last answered, or a part of a large frame has arrived. */
@@ -103,7 +104,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
    * Each step of the connection renews `attempt`. A node to which many clients connect at once needs time, and a new
    * attempt would have to start from the beginning.
    */
-  async open(link: ClientLink, address: string, attempt: Deadline): Promise<void> {
+  async open(link: ClientLink, address: string, attempt: Scope): Promise<void> {
     this.#attempt = attempt;
     const introduced = new Promise<void>((resolve) => (this.#onIntroduced = resolve));
     const stopWatching = onAbort(attempt.signal, this.#onIntroduced);

@@ -8,7 +8,7 @@
 
 import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
-import { deadlineSignal, DeadlineTimer } from "../interfaces/clock.ts";
+import { DeadlineTimer } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import { encode } from "../codec/msgpack.ts";
 import { ClientConnection } from "./connection.ts";
@@ -42,6 +42,7 @@ import type { RequestBody } from "../protocol/requests.ts";
 import { SessionManager } from "./session.ts";
 import { sessionResultFrom } from "../protocol/session-result.ts";
 import type { RefusalReason } from "../protocol/session-result.ts";
+import { Scope } from "../util/scope.ts";
 
 /**
  * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they
@@ -547,7 +548,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   async #dial(): Promise<void> {
     const { link, attemptTimeoutMs } = this.#settings;
     const connection = new ClientConnection<RequestOwner>(this, this.#clock, attemptTimeoutMs);
-    const attempt = deadlineSignal(this.#clock, attemptTimeoutMs, this.#closing.signal);
+    const attempt = new Scope(this.#clock, this.#closing.signal).endAfter(attemptTimeoutMs);
     const address = this.#endpoints.current;
     this.#endpoints.onAttempt();
     this.#check = new TimelineCheck(this.#cluster);

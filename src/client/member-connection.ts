@@ -2,12 +2,12 @@
 
 import { rejection } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
-import { deadlineSignal } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
 import type { RequestBody } from "../protocol/requests.ts";
+import { Scope } from "../util/scope.ts";
 
 interface Waiting {
   resolve(response: DoneResponse): void;
@@ -40,7 +40,7 @@ export async function connectToMember(
     },
   };
   const connection = new ClientConnection<Waiting>(events, clock, timeoutMs);
-  const attempt = deadlineSignal(clock, timeoutMs, undefined);
+  const attempt = new Scope(clock).endAfter(timeoutMs);
   await connection.open(link, address, attempt).finally(() => attempt.dispose());
   return {
     request: (body) =>

@@ -18,7 +18,7 @@
  * Everything that they reference, including the caller's promise, would only be freed by a full garbage collection.
  */
 
-import { onAbort } from "../util/abort.ts";
+import { onAbort } from "../util/scope.ts";
 import { RaftError } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { RaftErrorCode } from "../errors.ts";

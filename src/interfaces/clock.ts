@@ -69,42 +69,6 @@ const NOW: Promise<void> = Promise.resolve();
 /** The clock of this machine. */
 export const systemClock: Clock = new SystemClock();
 
-/** An abort signal that fires after a while, unless it is given more time. */
-export interface Deadline {
-  readonly signal: AbortSignal;
-  /** Starts the time anew. Not for use after `dispose`. */
-  renew(): void;
-  dispose(): void;
-}
-
-/**
- * Returns an abort signal that fires after `delayMs`, or together with `parent`. Call `dispose` when it is no longer needed.
- * Replaces `AbortSignal.timeout`, which always uses the clock of the machine.
- */
-export function deadlineSignal(
-  clock: Clock,
-  delayMs: number,
-  parent: AbortSignal | undefined,
-): Deadline {
-  const controller = new AbortController();
-  const onAbort = (): void => controller.abort(parent?.reason);
-  const arm = (): Timer => clock.setTimer(delayMs, () => controller.abort());
-  let timer = arm();
-  if (parent?.aborted === true) onAbort();
-  parent?.addEventListener("abort", onAbort, { once: true });
-  return {
-    signal: controller.signal,
-    renew(): void {
-      timer.cancel();
-      timer = arm();
-    },
-    dispose(): void {
-      timer.cancel();
-      parent?.removeEventListener("abort", onAbort);
-    },
-  };
-}
-
 /** A single timer for any number of deadlines. It fires at the earliest one. */
 export class DeadlineTimer {
   readonly #clock: Clock;

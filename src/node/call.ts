@@ -3,7 +3,7 @@
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import { onAbort } from "../util/abort.ts";
+import { onAbort } from "../util/scope.ts";
 import {
   abortSignal,
   hasMethods,

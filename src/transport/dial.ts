@@ -4,7 +4,7 @@ import { lookup, type LookupAddress, type LookupOptions } from "node:dns";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { connect as connectTls, type SecureContext } from "node:tls";
-import { onAbort } from "../util/abort.ts";
+import { onAbort } from "../util/scope.ts";
 import { parseAddress } from "../util/address.ts";
 import { messageOf, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";

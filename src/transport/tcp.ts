@@ -17,7 +17,6 @@
 import { randomUUID } from "node:crypto";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
-import { deadlineSignal } from "../interfaces/clock.ts";
 import { isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
@@ -43,6 +42,7 @@ import type {
   TransportContext,
   TransportHandler,
 } from "../interfaces/transport.ts";
+import { Scope } from "../util/scope.ts";
 
 export { TcpClientLink, type TcpClientLinkOptions } from "./tcp-client.ts";
 export type { TlsOptions };
@@ -252,7 +252,7 @@ export class TcpTransport implements Transport {
     const links = [this.#peers.get(name)?.link, this.#accepted.get(nodeId)];
     const former = links.find((link) => link?.peer.nodeId === nodeId && link.run !== run);
     if (former === undefined) return undefined;
-    const deadline = deadlineSignal(clock, ORIGINAL_TIMEOUT_MS, undefined);
+    const deadline = new Scope(clock).endAfter(ORIGINAL_TIMEOUT_MS);
     const answer = await this.#ask(former.peer.address, deadline.signal).catch(() => undefined);
     deadline.dispose();
     if (answer?.peer.nodeId !== nodeId || answer.run !== former.run) return undefined;

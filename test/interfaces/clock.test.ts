@@ -1,7 +1,7 @@
 /** Tests of the system clock with the simulated timers of vitest. */
 
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { deadlineSignal, systemClock } from "../../src/interfaces/clock.ts";
+import { systemClock } from "../../src/interfaces/clock.ts";
 
 const BEYOND_32_BITS = 2 ** 31 + 1000;
 
@@ -55,26 +55,4 @@ test("the wall clock returns the system date, even if it was set back", () => {
   expect(systemClock.wallTime()).toBe(5000);
   vi.setSystemTime(4000);
   expect(systemClock.wallTime()).toBe(4000);
-});
-
-test("deadlineSignal aborts after its timeout or with its parent signal", () => {
-  const parent = new AbortController();
-  const first = deadlineSignal(systemClock, 100, parent.signal);
-  const second = deadlineSignal(systemClock, 1000, parent.signal);
-
-  vi.advanceTimersByTime(100);
-  expect([first.signal.aborted, second.signal.aborted]).toEqual([true, false]);
-  parent.abort();
-  expect(second.signal.aborted).toBe(true);
-  first.dispose();
-  second.dispose();
-  expect(vi.getTimerCount()).toBe(0);
-});
-
-test("deadlineSignal does not abort after dispose, and leaves no timer", () => {
-  const deadline = deadlineSignal(systemClock, 100, undefined);
-  deadline.dispose();
-  vi.advanceTimersByTime(1000);
-  expect(deadline.signal.aborted).toBe(false);
-  expect(vi.getTimerCount()).toBe(0);
 });

@@ -5,9 +5,9 @@ import { ClientConnection } from "../../src/client/connection.ts";
 import { encodeResponses } from "../../src/protocol/responses.ts";
 import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
 import type { RaftError } from "../../src/errors.ts";
-import { deadlineSignal } from "../../src/interfaces/clock.ts";
 import type { ClientLink, ConnectionHandler } from "../../src/interfaces/transport.ts";
 import { VirtualClock } from "../support/virtual-clock.ts";
+import { Scope } from "../../src/util/scope.ts";
 
 const ATTEMPT_TIMEOUT_MS = 100;
 
@@ -30,7 +30,7 @@ test("an attempt to connect is aborted if it makes no progress for attemptTimeou
     onLost: () => undefined,
   };
   const connection = new ClientConnection(events, clock, ATTEMPT_TIMEOUT_MS);
-  const attempt = deadlineSignal(clock, ATTEMPT_TIMEOUT_MS, undefined);
+  const attempt = new Scope(clock).endAfter(ATTEMPT_TIMEOUT_MS);
   const opening = connection.open(link, "n1:1", attempt);
   const failure = opening.catch((error: unknown) => error);
 
@@ -74,7 +74,7 @@ async function openConnection(clock: VirtualClock): Promise<{
     onLost: (_: readonly string[], error: RaftError) => void lost.push(error),
   };
   const connection = new ClientConnection<string>(events, clock, ATTEMPT_TIMEOUT_MS);
-  await connection.open(link, "n1:1", deadlineSignal(clock, ATTEMPT_TIMEOUT_MS, undefined));
+  await connection.open(link, "n1:1", new Scope(clock).endAfter(ATTEMPT_TIMEOUT_MS));
   return { connection, answers, lost, receive };
 }
 

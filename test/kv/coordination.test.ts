@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { HeldLock } from "../../src/kv/client/locks.ts";
-import { onAbort } from "../../src/util/abort.ts";
+import { onAbort } from "../../src/util/scope.ts";
 import { World } from "./support/world.ts";
 
 /** Resolves when the signal aborts. */

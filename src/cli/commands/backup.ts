@@ -9,7 +9,7 @@ import { STORE_NAME } from "../../kv/index.ts";
 import { foundFrom } from "../../node/members/recovery.ts";
 import { fileStorage } from "../../storage/file-storage.ts";
 import { TcpClientLink } from "../../transport/tcp-client.ts";
-import { onAbort } from "../../util/abort.ts";
+import { onAbort } from "../../util/scope.ts";
 import { identifier, throwIfInvalid } from "../../util/check-options.ts";
 import { systemRandom } from "../../util/random.ts";
 import {

@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { Dashboard } from "../../dashboard/server.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
 import { KvClient } from "../../kv/index.ts";
-import { onAbort } from "../../util/abort.ts";
+import { onAbort } from "../../util/scope.ts";
 import {
   DEFAULT_BASE_PORT,
   DEFAULT_ENDPOINTS,

@@ -3,7 +3,7 @@
 import { EventEmitter, once } from "node:events";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { onAbort } from "../../util/abort.ts";
+import { onAbort } from "../../util/scope.ts";
 import type { NodeId, Role, Term } from "../../core/types.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
 import { spawn } from "node:child_process";

@@ -5,14 +5,14 @@ import type { Calls } from "../../client/calls.ts";
 import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
-import { onAbort } from "../../util/abort.ts";
 import { checkOptions, integer, throwIfInvalid } from "../../util/check-options.ts";
 import { prefixRule } from "../protocol/changes.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { CallLimit, pause } from "./call-limit.ts";
+import { callScope } from "./calls.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position, Step } from "./watch.ts";
+import { onAbort, pause } from "../../util/scope.ts";
 
 /** Options for `cache`. `timeoutMs` limits each request for a part of the state, and not the whole call. */
 export interface CacheOptions extends CallOptions {
@@ -63,8 +63,9 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
     checkOptions(options, callRules);
     const { clock } = this.#calls.settings;
     const { signal, timeoutMs = this.#calls.settings.timeoutMs } = options;
-    const problem = `the cache did not reach log index ${index}`;
-    const limit = new CallLimit(clock, { signal, timeoutMs }, problem);
+    const problem = (ms: number): string =>
+      `the cache did not reach log index ${index} within ${ms} ms`;
+    const limit = callScope(clock, { signal, timeoutMs }, problem);
     try {
       await this.#waitFor(index, limit.signal);
     } catch (error) {

@@ -6,6 +6,7 @@ import { detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
+import type { Clock } from "../../interfaces/clock.ts";
 import type { Answered, Applied } from "../../interfaces/results.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
@@ -13,7 +14,7 @@ import { encodeCommand } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
-import { pause } from "./call-limit.ts";
+import { pause, Scope } from "../../util/scope.ts";
 
 /**
  * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
@@ -127,4 +128,17 @@ export function refusalError(status: Refusal): RaftError {
 export function isRefusal(status: string): status is Refusal {
   const isFull = status === "overloaded" || status === "full";
   return isFull || status === "invalid-command" || status === "lost";
+}
+
+/** Returns the scope of a call that consists of several requests. If its time is over, the error message is the result of `problem`. */
+export function callScope(
+  clock: Clock,
+  { signal, timeoutMs }: CallOptions,
+  problem: (timeoutMs: number) => string = () => "",
+): Scope {
+  const scope = new Scope(clock).endWith(signal, (cause) =>
+    rejection("RAFT_ABORTED", "the call was aborted", { cause }),
+  );
+  if (timeoutMs === undefined) return scope;
+  return scope.endAfter(timeoutMs, () => rejection("RAFT_TIMEOUT", problem(timeoutMs)));
 }

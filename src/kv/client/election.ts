@@ -12,11 +12,12 @@ import {
 import { nameAfter } from "../protocol/locks.ts";
 import { valueFrom } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { CallLimit, Events, pause } from "./call-limit.ts";
+import { Events } from "./events.ts";
 import { LeasedKey } from "./leases.ts";
 import type { ClientLeases } from "./leases.ts";
 import type { LockHandle, LockOfClient, LockRequests } from "./locks.ts";
 import type { KvEvent, WatchOptions } from "./watch.ts";
+import { Scope } from "../../util/scope.ts";
 
 /** Options for `election`. */
 export interface ElectionOptions {
@@ -42,9 +43,6 @@ export interface Leader {
 type Watch = (options: WatchOptions) => AsyncIterable<KvEvent>;
 
 const PREFIX = "_election/";
-
-/** Time in milliseconds until a client is a candidate again. */
-const RETRY_MS = 1000;
 
 const valueRule = ruleOf(valueFrom);
 
@@ -88,18 +86,14 @@ export class KvElection {
     throwIfInvalid(anyFunction("the first argument", call));
     checkOptions(options, { signal: abortSignal });
     this.#leases.closing.throwIfAborted();
-    const { clock } = this.#leases.settings;
-    const limit = new CallLimit(clock, options, "");
-    limit.endWith(this.#leases.closing);
-    try {
-      while (!limit.signal.aborted) {
-        const lock = await this.#waitForLock(limit.signal);
-        if (lock !== undefined && (await this.#lead(lock, call, limit.signal))) return;
-        await pause(clock, RETRY_MS, limit.signal);
-      }
-    } finally {
-      limit.dispose();
-    }
+    await this.#leases.repeat(options.signal, async (scope) => {
+      const { signal } = scope;
+      const lock = await this.#leases.attempt(
+        this.#requests.request(this.#lock, true, { signal }),
+        scope,
+      );
+      return lock !== undefined && this.#lead(lock, call, signal);
+    });
   }
 
   /**
@@ -113,26 +107,14 @@ export class KvElection {
     );
   }
 
-  /** Returns `undefined` if the client should try again. */
-  async #waitForLock(signal: AbortSignal): Promise<LockHandle | undefined> {
-    try {
-      return await this.#requests.request(this.#lock, true, { signal });
-    } catch (error) {
-      if (signal.aborted || this.#leases.mayRetry(error)) return undefined;
-      throw error;
-    }
-  }
-
   /** Calls the function. Returns false if the client no longer led when the function ended. Otherwise rejects with its error. */
   async #lead(
     lock: LockHandle,
     call: (leader: Leader) => unknown,
     ending: AbortSignal,
   ): Promise<boolean> {
-    const term = new CallLimit(this.#leases.settings.clock, {}, "");
-    term.endWith(lock.signal);
-    term.endWith(ending);
-    const isOver = (): boolean => lock.lease.isLost() || term.signal.aborted;
+    const term = new Scope(this.#leases.settings.clock, lock.signal, ending);
+    const isOver = (): boolean => lock.lease.isLost() || term.hasEnded;
     const leader = {
       get token(): LogIndex {
         return lock.token;

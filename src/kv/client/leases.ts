@@ -6,14 +6,14 @@ import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Clock, Timer } from "../../interfaces/clock.ts";
-import { onAbort } from "../../util/abort.ts";
 import { checkOptions } from "../../util/check-options.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { isTemporary, pause, unlessAborted } from "./call-limit.ts";
-import type { CallLimit } from "./call-limit.ts";
+import type { RaftErrorCode } from "../../errors.ts";
+import { callScope } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { writeFrom } from "./keys.ts";
+import { Scope } from "../../util/scope.ts";
 
 /** A lease that the client renews until it is released. */
 export interface KvLease extends AsyncDisposable {
@@ -52,6 +52,14 @@ export interface GrantLeaseOptions extends CallOptions {
 /** Default TTL of a lease in milliseconds. */
 export const DEFAULT_TTL_MS = 15_000;
 
+/** Errors after which a call that waits for the cluster tries again. */
+const TEMPORARY: ReadonlySet<RaftErrorCode> = new Set([
+  "RAFT_LOST",
+  "RAFT_OVERLOADED",
+  "RAFT_SESSION_EXPIRED",
+  "RAFT_TIMEOUT",
+]);
+
 /** Maximum time in milliseconds that `close` waits for the members. */
 const CLOSE_MS = 2000;
 
@@ -76,27 +84,54 @@ export class ClientLeases {
     return this.#closing.signal;
   }
 
+  /** Returns the scope of a call, which also ends when the client is closed. `problem` begins the error message if the time is over. */
+  scopeOf(options: CallOptions, problem: string = ""): Scope {
+    const cause = (): string =>
+      this.#opening === undefined ? "" : ": the cluster has not answered";
+    const text = (timeoutMs: number): string => `${problem} within ${timeoutMs} ms${cause()}`;
+    return callScope(this.settings.clock, options, text).endWith(this.closing);
+  }
+
   /**
-   * Returns whether a call that waits for the cluster should try again after this error. If no member has ever answered, the addresses may be
-   * wrong.
+   * Repeats work that ends when the lease is lost, with a pause in between: until it returns true or rejects, `signal` aborts, or the
+   * client is closed.
    */
-  mayRetry(error: unknown): boolean {
-    return isTemporary(error) && this.calls.hasAnswered;
+  async repeat(
+    signal: AbortSignal | undefined,
+    work: (scope: Scope) => Promise<boolean>,
+  ): Promise<void> {
+    const scope = this.scopeOf({ signal });
+    try {
+      while (!scope.hasEnded && !(await work(scope))) await scope.sleep(RETRY_MS);
+    } finally {
+      scope.dispose();
+    }
+  }
+
+  /**
+   * Resolves with `undefined` instead of rejecting if the scope has ended, or if a later attempt can succeed. If no member has ever
+   * answered, the addresses may be wrong, so this rejects.
+   */
+  async attempt<Value>(call: Promise<Value>, scope: Scope): Promise<Value | undefined> {
+    try {
+      return await call;
+    } catch (error) {
+      const isTemporary = isRaftError(error) && TEMPORARY.has(error.code);
+      if (scope.hasEnded || (isTemporary && this.calls.hasAnswered)) return undefined;
+      throw error;
+    }
   }
 
   /** Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. */
-  async own(limit: CallLimit): Promise<ClientLease> {
+  async own(scope: Scope): Promise<ClientLease> {
     for (;;) {
       if (this.#own?.isReusable() === true) return this.#own;
       this.#opening ??= this.#open();
-      limit.explain("the cluster has not answered");
       try {
-        const lease = await unlessAborted(this.#opening, limit.signal);
-        limit.explain("");
-        return lease;
+        return await scope.race(this.#opening);
       } catch (error) {
         // An earlier call may have started the request. Then this call can still have time.
-        const hasTime = limit.timeoutMs !== undefined && !limit.signal.aborted;
+        const hasTime = scope.timeoutMs !== undefined && !scope.hasEnded;
         if (!hasTime || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
       }
     }
@@ -175,7 +210,7 @@ class LeaseHandle implements KvLease {
     this.#use = lease.use();
     this.#end = end;
     this.id = lease.id;
-    this.signal = this.#use.signal;
+    this.signal = this.#use.scope.signal;
   }
 
   release(): Promise<void> {
@@ -210,8 +245,8 @@ const ENDED =
 
 /** The use of a lease. */
 export interface LeaseUse {
-  /** Aborts if the lease is lost while it is used. The reason is a `RAFT_LOST` error. */
-  readonly signal: AbortSignal;
+  /** Ends if the lease is lost while it is used. The reason is a `RAFT_LOST` error. */
+  readonly scope: Scope;
   /** Must be called once. */
   end(): void;
 }
@@ -277,17 +312,15 @@ export class ClientLease {
 
   /** Keeps the lease until the use ends. */
   use(): LeaseUse {
-    const ending = new AbortController();
-    const lost = this.#ending.signal;
-    const onLost = (): void => ending.abort(lost.reason);
-    const ignore = onAbort(lost, onLost);
-    if (this.isLost()) onLost();
+    // This ends a lease whose time is over.
+    this.isLost();
+    const scope = new Scope(this.#clock, this.#ending.signal);
     this.#uses += 1;
     if (this.#uses === 1) this.#schedule();
     return {
-      signal: ending.signal,
+      scope,
       end: () => {
-        ignore();
+        scope.dispose();
         this.#uses -= 1;
         if (this.#uses === 0) this.#setTimers([]);
       },
@@ -309,10 +342,10 @@ export class ClientLease {
     try {
       for (;;) {
         try {
-          return await unlessAborted(call(use.signal), use.signal);
+          return await use.scope.race(call(use.scope.signal));
         } catch {
           if (this.isLost() || !isWanted()) return undefined;
-          await pause(this.#clock, RETRY_MS, use.signal);
+          await use.scope.sleep(RETRY_MS);
         }
       }
     } finally {

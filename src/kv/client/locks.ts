@@ -14,8 +14,8 @@ import {
 } from "../../util/check-options.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { AcquireCommand, LockMode, RequestId } from "../protocol/locks.ts";
-import { CallLimit, unlessAborted } from "./call-limit.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
+import type { Scope } from "../../util/scope.ts";
 
 /** Options for `lock`. */
 export interface LockOptions {
@@ -135,7 +135,7 @@ export class LockHandle implements HeldLock {
     this.#use = lease.use();
     this.#free = free;
     this.lease = lease;
-    this.signal = this.#use.signal;
+    this.signal = this.#use.scope.signal;
   }
 
   get token(): LogIndex {
@@ -194,13 +194,11 @@ export class LockRequests {
     wait: boolean,
     options: CallOptions,
   ): Promise<LockHandle | undefined> {
-    const { settings, closing } = this.#leases;
     const problem = `did not get the lock ${format(lock.name)}`;
-    const limit = new CallLimit(settings.clock, options, problem);
-    limit.endWith(closing);
+    const limit = this.#leases.scopeOf(options, problem);
     try {
       // A call that waits gets the lock after its release anyway.
-      if (!wait) await unlessAborted(this.#released(lock.name), limit.signal);
+      if (!wait) await limit.race(this.#released(lock.name));
       for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt += 1) {
         const lease = await this.#leases.own(limit);
         const answer = await this.#requestWith(lease, { ...lock, wait }, limit);
@@ -209,7 +207,7 @@ export class LockRequests {
       const text = `did not get the lock ${format(lock.name)}: the client has lost its lease`;
       throw rejection("RAFT_LOST", `${text} ${MAX_ATTEMPTS} times`);
     } catch (error) {
-      throw withoutEffect(limit.signal.aborted ? limit.signal.reason : error);
+      throw withoutEffect(limit.hasEnded ? limit.signal.reason : error);
     } finally {
       limit.dispose();
     }
@@ -218,7 +216,7 @@ export class LockRequests {
   async #requestWith(
     lease: ClientLease,
     lock: LockOfClient & { readonly wait: boolean },
-    limit: CallLimit,
+    limit: Scope,
   ): Promise<LockHandle | undefined | typeof AGAIN> {
     const id = { name: lock.name, lease: lease.id, request: lease.requests.open() };
     const use = lease.use();
@@ -237,7 +235,7 @@ export class LockRequests {
       if (first.status === "lost") lease.lose();
       if (!mayHavePlace || lease.isLost()) return AGAIN;
       const token = first.status === "granted" ? first.token : await this.#wait(id, use, limit);
-      if (lease.isLost()) throw use.signal.reason;
+      if (lease.isLost()) throw use.scope.signal.reason;
       limit.signal.throwIfAborted();
       mayHavePlace = false;
       return new LockHandle(lock.name, token, lease, () => this.#release(lease, id));
@@ -249,8 +247,8 @@ export class LockRequests {
   }
 
   /** Returns the token when the lock is granted. Rejects if the lease is lost. */
-  async #wait(id: RequestId, use: LeaseUse, limit: CallLimit): Promise<LogIndex> {
-    limit.endWith(use.signal);
+  async #wait(id: RequestId, use: LeaseUse, limit: Scope): Promise<LogIndex> {
+    limit.endWith(use.scope.signal);
     const { calls } = this.#leases;
     const query = { type: "request", ...id } as const;
     const { state } = (await calls.wait(query, { signal: limit.signal }, calls.timeline)).answer;

@@ -12,9 +12,9 @@ import {
 import type { Rule, Rules } from "../../util/check-options.ts";
 import { nameAfter } from "../protocol/locks.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { CallLimit, pause, unlessAborted } from "./call-limit.ts";
 import { LeasedKey } from "./leases.ts";
 import type { ClientLease, ClientLeases } from "./leases.ts";
+import type { Scope } from "../../util/scope.ts";
 
 /** Options for `register`. */
 export interface RegisterOptions {
@@ -37,9 +37,6 @@ export interface KvRegistration extends AsyncDisposable {
 /** Time in milliseconds between two reports of the load. */
 const REPORT_MS = 5000;
 
-/** Time in milliseconds until a registration that has failed is repeated. */
-const RETRY_MS = 1000;
-
 const addressRule: Rule = must(
   "host:port or [ipv6]:port with a port from 1 to 65535",
   (value) => typeof value === "string" && isAddress(value),
@@ -56,14 +53,13 @@ export async function register(
   checkOptions(options, rules, ["address"]);
   const { address, load = () => 0 } = options;
   const key = `${prefixOf(service, address)}${address}`;
-  const { clock, timeoutMs } = leases.settings;
+  const { timeoutMs } = leases.settings;
   const registration = new Registration(leases, key, load);
-  const limit = new CallLimit(clock, { timeoutMs }, `did not register ${address}`);
-  limit.endWith(leases.closing);
+  const limit = leases.scopeOf({ timeoutMs }, `did not register ${address}`);
   try {
     // The registration ignores errors and tries again. This call reports them to the caller.
     await leases.own(limit);
-    await unlessAborted(registration.registered, limit.signal);
+    await limit.race(registration.registered);
     return registration;
   } catch (error) {
     void registration.release();
@@ -82,7 +78,6 @@ class Registration implements KvRegistration {
   /** The last valid load. */
   #lastLoad: number;
   readonly #ending = new AbortController();
-  readonly #limit: CallLimit;
   readonly #ended: Promise<void>;
   #onRegistered: () => void = () => undefined;
 
@@ -92,10 +87,8 @@ class Registration implements KvRegistration {
     this.#key = key;
     this.#load = load;
     this.#lastLoad = checkedLoad(load);
-    this.#limit = new CallLimit(leases.settings.clock, { signal: this.#ending.signal }, "");
-    this.#limit.endWith(leases.closing);
     this.registered = new Promise((resolve) => (this.#onRegistered = resolve));
-    this.#ended = this.#run();
+    this.#ended = leases.repeat(this.#ending.signal, (scope) => this.#run(scope));
   }
 
   release(): Promise<void> {
@@ -107,38 +100,32 @@ class Registration implements KvRegistration {
     await this.release();
   }
 
-  /** Registers the instance again whenever the lease is lost. */
-  async #run(): Promise<void> {
-    while (!this.#limit.signal.aborted) {
-      try {
-        await this.#keep(await this.#leases.own(this.#limit));
-      } catch {
-        await pause(this.#leases.settings.clock, RETRY_MS, this.#limit.signal);
-      }
+  /** Registers the instance again whenever the lease is lost. Returns false after an error. */
+  async #run(scope: Scope): Promise<boolean> {
+    try {
+      while (!scope.hasEnded) await this.#keep(await this.#leases.own(scope), scope.signal);
+      return true;
+    } catch {
+      return false;
     }
-    this.#limit.dispose();
   }
 
   /** Keeps the instance registered until the lease is lost or the registration ends. */
-  async #keep(lease: ClientLease): Promise<void> {
-    const { clock } = this.#leases.settings;
+  async #keep(lease: ClientLease, ending: AbortSignal): Promise<void> {
     const key = new LeasedKey(lease, this.#key);
     const use = lease.use();
-    const term = new CallLimit(clock, {}, "");
-    term.endWith(use.signal);
-    term.endWith(this.#limit.signal);
+    const term = use.scope.endWith(ending);
     let reported: number | undefined;
-    while (!term.signal.aborted) {
+    while (!term.hasEnded) {
       // Another process with the same address may have replaced the key, and deleted it when it stopped.
       const isDue = this.#lastLoad !== reported || (await key.isMissing(term.signal));
       if (isDue) await key.set(this.#lastLoad, term.signal);
       reported = this.#lastLoad;
       if (!lease.isLost()) this.#onRegistered();
-      await pause(clock, REPORT_MS, term.signal);
+      await term.sleep(REPORT_MS);
       this.#measure();
     }
     await key.delete();
-    term.dispose();
     use.end();
   }
 

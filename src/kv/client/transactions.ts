@@ -19,13 +19,13 @@ import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { pause } from "./call-limit.ts";
 import { isRefusal, refusalError } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "./jobs/operations.ts";
 import type { JobIds, JobOptions, MessageOptions } from "./jobs/operations.ts";
 import { readKey } from "./keys.ts";
 import type { KvRead } from "./keys.ts";
+import { pause } from "../../util/scope.ts";
 
 /**
  * Writes that take effect together when the function has returned, or not at all. All methods throw `RAFT_INVALID_COMMAND` if an argument is

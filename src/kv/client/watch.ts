@@ -18,7 +18,7 @@ import { changesFrom, prefixRule } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
 import { isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
-import { Events } from "./call-limit.ts";
+import { Events } from "./events.ts";
 
 /** Options for `watch`: either a `key` or a `prefix`, and when the watch begins and ends. */
 export type WatchOptions = (

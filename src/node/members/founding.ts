@@ -10,12 +10,12 @@ import { membersOf } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import { messageOf } from "../../errors.ts";
-import { deadlineSignal } from "../../interfaces/clock.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
 import { randomId } from "../../util/random.ts";
 import { clusterUidOf, otherStateMachine } from "./members.ts";
 import type { NodeContext } from "../context.ts";
+import { Scope } from "../../util/scope.ts";
 
 /** Number of election timeouts without a message after which a member counts as not running. */
 const SILENT_TIMEOUTS = 3;
@@ -214,7 +214,7 @@ export class Founder {
     const problems: string[] = [];
     let found: PeerIdentity | undefined;
     for (const target of join) {
-      const deadline = deadlineSignal(clock, 2 * raft.electionTimeoutMs, this.#ended.signal);
+      const deadline = new Scope(clock, this.#ended.signal).endAfter(2 * raft.electionTimeoutMs);
       try {
         const peer = await transport.identify(target, deadline.signal);
         const mismatch = otherStateMachine({ name, address, stateMachine: stateMachineName }, peer);

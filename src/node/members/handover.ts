@@ -7,13 +7,13 @@ import { nameOf } from "../../core/founding.ts";
 import { lastConfiguration } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
-import { deadlineSignal } from "../../interfaces/clock.ts";
 import { format } from "../../util/check-options.ts";
 import { Call } from "../call.ts";
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Waiters } from "../call.ts";
+import { Scope } from "../../util/scope.ts";
 
 type HandoverDriver = Pick<
   Driver<never, never, never>,
@@ -85,7 +85,7 @@ export class Handover {
    */
   async leave(): Promise<void> {
     const { clock, raft } = this.#settings;
-    const deadline = deadlineSignal(clock, raft.electionTimeoutMs, undefined);
+    const deadline = new Scope(clock).endAfter(raft.electionTimeoutMs);
     try {
       await this.transfer(undefined, deadline.signal);
       const { proposals } = this.#driver;

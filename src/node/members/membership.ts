@@ -27,7 +27,6 @@ import type {
   Term,
 } from "../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../errors.ts";
-import { deadlineSignal } from "../../interfaces/clock.ts";
 import type { MemberChange, MembersChanged, NewMember } from "../../interfaces/members.ts";
 import type { PeerIdentity } from "../../interfaces/transport.ts";
 import {
@@ -53,6 +52,7 @@ import { memberName } from "../options.ts";
 import type { Settings } from "../options.ts";
 import { refusalError } from "../proposals.ts";
 import type { Waiters } from "../call.ts";
+import { Scope } from "../../util/scope.ts";
 
 /** The parts of a `Driver` that are used here. */
 type MembersDriver = Pick<
@@ -143,7 +143,7 @@ export class Membership {
     const { clock, raft, transport } = this.#settings;
     if (name === this.#settings.name && this.#isKnownAddress(raft.id, address))
       return { id: raft.id, address: this.#settings.address, answers: true };
-    const deadline = deadlineSignal(clock, 2 * raft.electionTimeoutMs, signal);
+    const deadline = new Scope(clock, signal).endAfter(2 * raft.electionTimeoutMs);
     try {
       const peer = await transport.identify(address, deadline.signal);
       this.#checkIdentity(peer, name, address);

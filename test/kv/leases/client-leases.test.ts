@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { CallLimit } from "../../../src/kv/client/call-limit.ts";
 import type { KvLease } from "../../../src/kv/client/leases.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../support/manual-clock.ts";
+import { Scope } from "../../../src/util/scope.ts";
 
 interface Setup {
   readonly clock: ManualClock;
@@ -87,7 +87,7 @@ test("store rule 4: the answer to a renewal does not revive a lease that the cli
 
 test("store rule 21: a lease is lost at once for a process that was blocked, even if no timer has run", async () => {
   const { clock, client, lease } = await start();
-  const own = client.leases.own(new CallLimit(client.clock, {}, ""));
+  const own = client.leases.own(new Scope(client.clock));
   await clock.advance(2);
   client.clock.pause();
   await clock.advance(20_000);
@@ -174,7 +174,7 @@ test("the release of a lease resolves when the lease has ended, or when the clie
 
 test("the end of a client ends its leases at once, and leaves no timers", async () => {
   const { clock, members, client, lease } = await start();
-  const own = client.leases.own(new CallLimit(client.clock, {}, ""));
+  const own = client.leases.own(new Scope(client.clock));
   await clock.advance(2);
   const late = client.leases.grant({});
   const closed = Promise.all([client.close(), client.close()]);

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { RaftError } from "../../../src/errors.ts";
 import type { Leader } from "../../../src/kv/client/election.ts";
 import type { KvChange } from "../../../src/kv/protocol/changes.ts";
-import { onAbort } from "../../../src/util/abort.ts";
+import { onAbort } from "../../../src/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

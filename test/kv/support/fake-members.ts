@@ -21,7 +21,7 @@ import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { CommandType } from "../../../src/kv/protocol/commands.ts";
 import type { MachineAnswer, MachineQuery } from "../../../src/kv/protocol/queries.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
-import { onAbort } from "../../../src/util/abort.ts";
+import { onAbort } from "../../../src/util/scope.ts";
 import { Coordination } from "./coordination.ts";
 import type { ManualClock } from "./manual-clock.ts";
 import { ProcessClock } from "./process-clock.ts";

@@ -19,7 +19,7 @@ import type { Rules } from "../../../util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
-import { Events } from "../call-limit.ts";
+import { Events } from "../events.ts";
 import { refusalError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";

@@ -9,16 +9,15 @@
 import { isRaftError, RaftError, rejection } from "../../../errors.ts";
 import type { RaftErrorCode } from "../../../errors.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
-import { onAbort } from "../../../util/abort.ts";
 import { anything } from "../../../util/check-options.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
-import { CallLimit, pause, untilAborted } from "../call-limit.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import { CollectedWrites } from "../transactions.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import type { JobIds } from "./operations.ts";
+import { onAbort, pause, Scope } from "../../../util/scope.ts";
 
 export interface WorkerSettings {
   readonly queue: string;
@@ -31,7 +30,7 @@ export interface WorkerSettings {
   readonly ids: JobIds;
 }
 
-/** Time in milliseconds until a worker that was lost, or could not be registered, tries again. */
+/** Time in milliseconds until a worker asks for jobs again after an error. */
 const RETRY_MS = 1000;
 
 /** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
@@ -72,24 +71,16 @@ export class Worker {
   }
 
   /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client, or none has ever answered. */
-  async run(signal: AbortSignal | undefined): Promise<void> {
-    const { clock } = this.leases.settings;
-    const limit = new CallLimit(clock, { signal }, "");
-    limit.endWith(this.leases.closing);
-    try {
-      while (!limit.signal.aborted) {
-        try {
-          this.#registration = new Registration(this, await this.leases.own(limit));
-          await this.#registration.run(limit.signal);
-        } catch (error) {
-          if (limit.signal.aborted) return;
-          if (!this.leases.mayRetry(error)) throw error;
-        }
-        await pause(clock, RETRY_MS, limit.signal);
-      }
-    } finally {
-      limit.dispose();
-    }
+  run(signal: AbortSignal | undefined): Promise<void> {
+    return this.leases.repeat(signal, async (scope) => {
+      await this.leases.attempt(this.#runOnce(scope), scope);
+      return false;
+    });
+  }
+
+  async #runOnce(scope: Scope): Promise<void> {
+    this.#registration = new Registration(this, await this.leases.own(scope));
+    await this.#registration.run(scope.signal);
   }
 
   /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
@@ -111,8 +102,7 @@ class Registration {
   readonly #use: LeaseUse;
   readonly #id: WorkerId;
   /** Ends when the client has lost the jobs of this worker. */
-  readonly #over: CallLimit;
-  readonly #ending = new AbortController();
+  readonly #over: Scope;
   readonly #attempts = new Set<JobAttempt>();
   /** Whether no further attempts start. */
   #isStopping = false;
@@ -130,18 +120,14 @@ class Registration {
     this.#lease = lease;
     this.#use = lease.use();
     this.#id = { lease: lease.id, request: lease.requests.open() };
-    this.#over = new CallLimit(this.#clock, {}, "");
+    this.#over = new Scope(this.#clock);
     onAbort(this.#over.signal, () => this.#onOver());
-    this.#over.endWith(this.#use.signal);
-    this.#over.endWith(worker.leases.closing);
-    this.#over.endWith(this.#ending.signal);
+    this.#over.endWith(this.#use.scope.signal).endWith(worker.leases.closing);
   }
 
   /** Resolves when the worker has stopped or is lost. Rejects if it cannot be registered. */
   async run(stopping: AbortSignal): Promise<void> {
-    const limit = new CallLimit(this.#clock, {}, "");
-    limit.endWith(stopping);
-    limit.endWith(this.#over.signal);
+    const limit = new Scope(this.#clock, stopping, this.#over.signal);
     /** Whether the members may have the worker, now or later. */
     let mayExist = true;
     try {
@@ -151,15 +137,15 @@ class Registration {
       });
       await registered;
       void this.#receive();
-      await untilAborted(limit.signal);
+      await limit.ended();
       await this.#stop();
     } catch (error) {
       // The registration was aborted, but the reason is that the worker was lost.
-      throw this.#over.signal.aborted ? this.#over.signal.reason : error;
+      throw this.#over.hasEnded ? this.#over.signal.reason : error;
     } finally {
-      if (mayExist && !this.#over.signal.aborted) await this.#leave();
+      if (mayExist && !this.#over.hasEnded) await this.#leave();
       else this.#lease.requests.close(this.#id.request);
-      this.#ending.abort(rejection("RAFT_STOPPED", "the worker has stopped"));
+      this.#over.end(rejection("RAFT_STOPPED", "the worker has stopped"));
       this.#over.dispose();
       limit.dispose();
       this.#use.end();
@@ -170,7 +156,7 @@ class Registration {
   announce(): Promise<void> {
     this.#announced = this.#announced.then(async () => {
       const places = this.#isStopping ? 0 : this.#worker.places;
-      if (places === this.#known || this.#over.signal.aborted) return;
+      if (places === this.#known || this.#over.hasEnded) return;
       await this.#lease.insist((signal) => this.#work(places, signal));
       this.#known = places;
     });
@@ -214,7 +200,7 @@ class Registration {
         const query = { type: "worker", ...this.#id, after: last } as const;
         const { jobs } = (await calls.wait(query, { signal }, calls.timeline)).answer;
         if (jobs === undefined)
-          return this.#ending.abort(
+          return this.#over.end(
             new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
           );
         for (const job of jobs) {

@@ -2,7 +2,8 @@
 
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import { onAbort } from "../../src/util/abort.ts";
+import { onAbort, Scope } from "../../src/util/scope.ts";
+import { VirtualClock } from "../support/virtual-clock.ts";
 
 function listeners(signal: AbortSignal): number {
   return getEventListeners(signal, "abort").length;
@@ -38,4 +39,42 @@ test("a removed callback does not run, and removing the last one removes the lis
   onAbort(controller.signal, () => called.push("third"));
   controller.abort();
   expect(called).toEqual(["third"]);
+});
+
+test("a scope ends for the first reason: its time limit or a parent", async () => {
+  const clock = new VirtualClock();
+  const parent = new AbortController();
+  const scopes = [100, 1000].map((ms) =>
+    new Scope(clock, parent.signal).endAfter(ms, () => "late"),
+  );
+
+  await clock.advance(100);
+  parent.abort("stopped");
+
+  expect(scopes.map(({ signal }): unknown => signal.reason)).toEqual(["late", "stopped"]);
+});
+
+test("a scope whose time limit is renewed ends later", async () => {
+  const clock = new VirtualClock();
+  const scope = new Scope(clock).endAfter(100);
+  await clock.advance(99);
+
+  scope.renew();
+  await clock.settle(scope.ended());
+
+  expect(clock.now()).toBe(199);
+});
+
+test("the end of a scope ends its sleep and rejects its race, and dispose leaves no timer", async () => {
+  const clock = new VirtualClock();
+  const scope = new Scope(clock).endAfter(1000);
+  const [sleep, race] = [scope.sleep(500), scope.race(new Promise(() => undefined))];
+
+  scope.end(new Error("over"));
+  scope.dispose();
+  scope.renew();
+
+  await expect(race).rejects.toThrow("over");
+  await sleep;
+  expect(clock.timers).toBe(0);
 });

@@ -1,0 +1,135 @@
+/** Cancellation: work that ends with a signal, after a time, or on request. */
+
+/** The part of a `Clock` that a scope needs. `AbortSignal.timeout` would always use the clock of the machine. */
+interface Timers {
+  setTimer(delayMs: number, callback: () => void): { cancel(): void };
+}
+
+/** The lifetime of some work. It ends for the first of several reasons. Call `dispose` when the work is done. */
+export class Scope {
+  readonly #clock: Timers;
+  readonly #ending = new AbortController();
+  readonly #detach: (() => void)[] = [];
+  #limit: { readonly delayMs: number; readonly toReason: () => unknown } | undefined;
+  #timer: { cancel(): void } | undefined;
+
+  /** The scope ends with each of the `parents`, for the same reason. */
+  constructor(clock: Timers, ...parents: readonly (AbortSignal | undefined)[]) {
+    this.#clock = clock;
+    for (const parent of parents) this.endWith(parent);
+  }
+
+  /** Aborts when the scope ends. */
+  get signal(): AbortSignal {
+    return this.#ending.signal;
+  }
+
+  get hasEnded(): boolean {
+    return this.signal.aborted;
+  }
+
+  /** The time limit in milliseconds, if there is one. With it, a scope can serve as the options of a call. */
+  get timeoutMs(): number | undefined {
+    return this.#limit?.delayMs;
+  }
+
+  /** Ends the scope, unless it has ended. */
+  end(reason?: unknown): void {
+    this.#ending.abort(reason);
+  }
+
+  /** Also ends the scope when another signal aborts, by default for the same reason. */
+  endWith(signal: AbortSignal | undefined, toReason = (reason: unknown): unknown => reason): this {
+    if (signal === undefined) return this;
+    const end = (): void => this.end(toReason(signal.reason));
+    if (signal.aborted) end();
+    else this.#detach.push(onAbort(signal, end));
+    return this;
+  }
+
+  /** Also ends the scope after `delayMs`. Replaces an earlier time limit. */
+  endAfter(delayMs: number, toReason = (): unknown => undefined): this {
+    this.#limit = { delayMs, toReason };
+    this.#timer?.cancel();
+    this.#timer = this.#clock.setTimer(delayMs, () => this.end(toReason()));
+    return this;
+  }
+
+  /** Starts the time limit anew. */
+  renew(): void {
+    if (this.#limit !== undefined) this.endAfter(this.#limit.delayMs, this.#limit.toReason);
+  }
+
+  /** Resolves when the scope has ended. */
+  async ended(): Promise<void> {
+    if (!this.hasEnded) await new Promise<void>((resolve) => onAbort(this.signal, resolve));
+  }
+
+  /** Resolves after `delayMs`, or when the scope ends. */
+  sleep(delayMs: number): Promise<void> {
+    return pause(this.#clock, delayMs, this.signal);
+  }
+
+  /** Waits for a promise. Rejects with the reason of the scope if that ends first. */
+  race<Value>(promise: Promise<Value>): Promise<Value> {
+    const { signal } = this;
+    return new Promise((resolve, reject) => {
+      const end = (): void => reject(signal.reason as Error);
+      const ignore = onAbort(signal, end);
+      void promise.then(resolve, reject).finally(ignore);
+      if (signal.aborted) end();
+    });
+  }
+
+  /** Releases the timer and the other signals. Afterwards, only `end` ends the scope. */
+  dispose(): void {
+    this.#timer?.cancel();
+    this.#limit = undefined;
+    for (const detach of this.#detach.splice(0)) detach();
+  }
+}
+
+/** Resolves after `delayMs`, or when `signal` aborts. */
+export async function pause(clock: Timers, delayMs: number, signal?: AbortSignal): Promise<void> {
+  const scope = new Scope(clock, signal).endAfter(delayMs);
+  await scope.ended();
+  scope.dispose();
+}
+
+/** Calls `callback` when `signal` aborts. The returned function removes the callback, which must not throw. */
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  const listeners = listenersOf.get(signal) ?? new AbortListeners(signal);
+  listenersOf.set(signal, listeners);
+  listeners.add(callback);
+  return () => listeners.remove(callback);
+}
+
+/**
+ * The callbacks of one signal, in the order in which they were added. Many calls can share a signal, for example one for the end of
+ * the process. An `EventTarget` searches its list for each removed listener and warns about more than ten, so each signal gets only one.
+ */
+class AbortListeners {
+  readonly #signal: AbortSignal;
+  readonly #callbacks = new Set<() => void>();
+
+  constructor(signal: AbortSignal) {
+    this.#signal = signal;
+  }
+
+  add(callback: () => void): void {
+    if (this.#callbacks.size === 0) this.#signal.addEventListener("abort", this.#notify);
+    this.#callbacks.add(callback);
+  }
+
+  /** Removes the event listener together with the last callback; otherwise the signal stays in memory until it aborts. */
+  remove(callback: () => void): void {
+    this.#callbacks.delete(callback);
+    if (this.#callbacks.size === 0) this.#signal.removeEventListener("abort", this.#notify);
+  }
+
+  readonly #notify = (): void => {
+    for (const callback of this.#callbacks) callback();
+  };
+}
+
+const listenersOf = new WeakMap<AbortSignal, AbortListeners>();
