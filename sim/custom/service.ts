@@ -83,7 +83,7 @@ export class Service implements ConnectionHandler, CompletionHandler<unknown> {
       cancel(rejection("RAFT_ABORTED", "the client is gone"));
   }
 
-  waiting(number: number, cancel: (error: RaftError) => void): void {
+  waiting(number: number, _index: number, cancel: (error: RaftError) => void): void {
     this.#waiting.set(number, cancel);
   }
 

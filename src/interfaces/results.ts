@@ -45,6 +45,9 @@ export interface CompletionHandler<Value> {
   completed(requestId: number, index: LogIndex, value: Value): void;
   /** `error.outcome` says whether a command can still take effect. */
   failed(requestId: number, error: RaftError): void;
-  /** The query has begun to wait for a change. Called at most once. `cancel` ends the wait: `failed` then gets its argument. */
-  waiting?(requestId: number, cancel: (error: RaftError) => void): void;
+  /**
+   * The query has begun to wait for a change after log index `index`. Called at most once. `cancel` ends the wait: `failed` then gets
+   * its argument.
+   */
+  waiting?(requestId: number, index: LogIndex, cancel: (error: RaftError) => void): void;
 }

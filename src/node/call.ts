@@ -98,7 +98,7 @@ export class Call<Value> implements CompletionHandler<Value> {
     this.#reject(error);
   }
 
-  waiting(_requestId: number, cancel: (error: RaftError) => void): void {
+  waiting(_requestId: number, _index: LogIndex, cancel: (error: RaftError) => void): void {
     if (this.#abortError === undefined) this.#cancelWait = cancel;
     else cancel(this.#abortError);
   }

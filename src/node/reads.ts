@@ -207,7 +207,7 @@ export class Reads<Query, Answer> {
     const cancel = (error: RaftError): void => {
       if (this.#waiting.has(read)) this.#fail([read], error);
     };
-    if (this.#waiting.size <= MAX_WAITING) handler.waiting?.(requestId, cancel);
+    if (this.#waiting.size <= MAX_WAITING) handler.waiting?.(requestId, index, cancel);
     else cancel(rejection("RAFT_OVERLOADED", `${MAX_WAITING} queries are waiting already`));
   }
 

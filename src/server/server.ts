@@ -155,7 +155,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
       if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
       this.#fail(id, error);
     },
-    waiting: (id, cancel) => {
+    waiting: (id, index, cancel) => {
+      // The client takes the report that a query waits as proof of how far the log has got.
+      this.#index = Math.max(this.#index, index);
       this.#shared.reads.onFailure();
       this.#onWaiting(id, cancel);
     },

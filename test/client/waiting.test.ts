@@ -184,6 +184,20 @@ describe("a query of any state machine can wait", () => {
   });
 });
 
+test("a query that waits at another member does not look like a rollback of the cluster", async () => {
+  const world = await World.start({ diskMs: () => 30 });
+  const { cluster } = world;
+  const { clock } = cluster;
+  const client = world.client(cluster.followersOf(await cluster.leader())[0]?.id ?? "");
+  // The log has no command yet, so only this answer tells the client a log index.
+  await clock.settle(client.cache({ prefix: "k" }));
+  await clock.advance(100);
+
+  await clock.settle(client.put("k", "v"));
+
+  await world.stop();
+});
+
 describe("a client waits for a member that is slow, but works", () => {
   test("a query that takes five seconds runs once, and delays no write", async () => {
     const { cluster, clock, leader, connect, counts } = await mailboxes();

@@ -167,7 +167,7 @@ test("the status counts the writes and reads that were answered, with their dura
   const world = new World();
   world.receive(propose(1), propose(2), { type: "read", id: 3, query: "key" });
   world.receive({ type: "read", id: 4, query: "wait for a change" });
-  world.readHandlers[1]?.waiting?.(4, () => undefined);
+  world.readHandlers[1]?.waiting?.(4, 11, () => undefined);
   const [first, second] = world.submitted;
   await world.clock.advance(10);
   first?.handler.completed(1, 11, "one");
@@ -189,7 +189,7 @@ test("a client with 32,768 queries that wait can still write, but cannot add ano
   const cancelled: string[] = [];
   for (let id = 0; id <= MAX_WAITING; id += 1) {
     world.receive({ type: "read", id, query: "wait" });
-    world.readHandlers[id]?.waiting?.(id, ({ code }) => cancelled.push(`${id} ${code}`));
+    world.readHandlers[id]?.waiting?.(id, 11, ({ code }) => cancelled.push(`${id} ${code}`));
   }
 
   world.receive(propose(MAX_WAITING + 1));

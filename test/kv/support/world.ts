@@ -15,7 +15,7 @@ export class World {
     this.cluster = cluster;
   }
 
-  static async start(options: Pick<ClusterOptions, "storage"> = {}): Promise<World> {
+  static async start(options: Pick<ClusterOptions, "storage" | "diskMs"> = {}): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
       ...options,
       node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
