@@ -266,7 +266,11 @@ export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAn
         this.#locks.release(command, moment);
         return OK;
       },
-      ...this.#jobs.handlers((operations, moment) => executeForJob(operations, moment, state)),
+      ...this.#jobs.handlers((operations, moment) => {
+        // If these operations are undone, all changes that were not reported are forgotten, also those of earlier jobs in the command.
+        this.#reportChanges();
+        return executeForJob(operations, moment, state);
+      }),
       "set-schedule": (command, moment) => this.#schedules.set(command, moment),
       "delete-schedule": ({ name }) => this.#schedules.delete(name),
       clock: (command, moment) => this.#schedules.execute(command, moment, () => this.#onExpired()),

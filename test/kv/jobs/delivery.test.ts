@@ -3,6 +3,8 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../src/interfaces/clock.ts";
 import type { DurableState } from "../../../src/interfaces/state-machine.ts";
+import { changesFrom } from "../../../src/kv/protocol/changes.ts";
+import type { ChangesAnswer } from "../../../src/kv/protocol/changes.ts";
 import type { WorkerId } from "../../../src/kv/protocol/jobs.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
@@ -144,6 +146,32 @@ test("store rule 32: the writes of a job take effect with its end, or not at all
   );
   expect(store.store.get("n")?.value).toBe(1);
   expect(await store.running(worker)).toEqual(["b"]);
+});
+
+test("store rule 9: a watch gets the writes of a job although a later job in the same command is refused", async () => {
+  const store = new QueueStore();
+  const worker = await store.worker();
+  await store.store.apply({ type: "put", key: "text", value: "" });
+  for (const id of ["a", "b", "c"]) await store.enqueue(id);
+  const put = (key: string) => ({ type: "put", key, value: worker.request }) as const;
+  const refused = { type: "increment", key: "text", by: 1 } as const;
+  const query = {
+    type: "changes",
+    isPrefix: true,
+    text: "",
+    after: store.index,
+    wait: false,
+  } as const;
+
+  await store.finish(
+    worker,
+    { claim: 1, type: "done", operations: [put("before")] },
+    { claim: 2, type: "done", operations: [put("undone"), refused] },
+    { claim: 3, type: "done", operations: [put("after")] },
+  );
+
+  const { encoded } = store.store.machine.query(query) as ChangesAnswer;
+  expect(changesFrom(encoded)?.changes.map(({ key }) => key)).toEqual(["before", "after"]);
 });
 
 test("a refused job does not affect the ends before and after it in the same command", async () => {
