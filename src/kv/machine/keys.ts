@@ -19,6 +19,7 @@ import type { Leases } from "./leases.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
+import type { UndoableTables } from "./undoable-tables.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
@@ -28,12 +29,13 @@ export class Keys {
   readonly #expiries: Expiries;
   readonly #changes = new LastChanges();
 
-  constructor(tables: Tables, deadlines: Deadlines, leases: Leases) {
+  constructor(tables: UndoableTables, deadlines: Deadlines, leases: Leases) {
+    tables.onUndo(() => this.load());
     this.#table = tables.table("keys", versionedValueCodec);
     this.#expiries = new Expiries(tables, deadlines, leases);
   }
 
-  /** Must be called after the tables were opened or restored, or after the changes of a command were undone. */
+  /** Must be called after the tables were opened or restored. Forgets the changes that were not taken. */
   load(): void {
     this.#expiries.load();
     this.#changes.take();

@@ -205,7 +205,7 @@ export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAn
 
   /** Ends a batch of commands. Tells the clients that wait for a change. */
   #onApplied(commands: readonly AppliedCommand[]): void {
-    this.#jobs.records.save();
+    this.#tables.save();
     this.#known = { time: this.#time, at: this.#clock.now() };
     const last = commands.at(-1);
     if (last !== undefined) this.#watches.onApplied(last.index);

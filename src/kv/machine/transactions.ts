@@ -97,16 +97,8 @@ function executeAll(
     return true;
   };
   // A single operation changes nothing if it fails.
-  if (operations.length === 1) {
-    execute();
-    return { results, cause };
-  }
-  jobs.records.save();
-  tables.attempt(execute);
-  if (cause !== undefined) {
-    keys.load();
-    jobs.records.discard();
-  }
+  if (operations.length === 1) execute();
+  else tables.attempt(execute);
   return { results, cause };
 }
 

@@ -66,7 +66,7 @@ export class Coordination {
     const result = await command(moment);
     // The command may have ended a lease.
     this.#assignReleased(moment);
-    this.jobs.records.save();
+    this.#tables.save();
     return result;
   }
 

@@ -3,7 +3,7 @@
  * the next job to a worker. So workers do not compete for jobs, and a job costs two commands.
  */
 
-import type { Table, Tables } from "../../../interfaces/tables.ts";
+import type { Table } from "../../../interfaces/tables.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
@@ -17,6 +17,7 @@ import type { LeaseHolder, Leases } from "../leases.ts";
 import { timeAfter } from "../moment.ts";
 import type { Handlers, Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
 import { Backlog } from "./backlog.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
@@ -63,7 +64,7 @@ export class Jobs {
 
   /** `onWorker` is called with the key of each worker that gets a job or is removed, and `onDeath` for each new dead letter. */
   constructor(
-    tables: Tables,
+    tables: UndoableTables,
     { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
     onWorker: (workerKey: string) => void,
     onDeath: (queue: string) => void,

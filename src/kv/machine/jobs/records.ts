@@ -1,13 +1,12 @@
 /** The records of queues, jobs and workers. */
 
-import type { Tables } from "../../../interfaces/tables.ts";
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import type { QueueStatus, WorkerId } from "../../protocol/jobs.ts";
 import type { LinkedList, Links } from "../linked-records.ts";
 import { plainCodec } from "../record-codecs.ts";
-import { Drafts } from "./drafts.ts";
+import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import { newPace } from "./pace.ts";
 import type { Pace } from "./pace.ts";
 
@@ -142,27 +141,11 @@ export class JobRecords {
   /** For each key of a job that is held, the jobs that wait for it. */
   readonly keys: Drafts<LinkedList>;
 
-  constructor(tables: Tables) {
-    this.queues = new Drafts(tables.table("queues", plainCodec<Queue>()), copyOfQueue);
-    this.jobs = new Drafts(tables.table("jobs", plainCodec<Job>()));
-    this.workers = new Drafts(tables.table("workers", plainCodec<Worker>()), copyOfWorker);
-    this.keys = new Drafts(tables.table("job-keys", plainCodec<LinkedList>()));
-  }
-
-  /** Writes all changes to the tables. Must be called at the end of each batch, and before an attempt that can be undone. */
-  save(): void {
-    this.queues.save();
-    this.jobs.save();
-    this.workers.save();
-    this.keys.save();
-  }
-
-  /** Forgets all changes since `save`. */
-  discard(): void {
-    this.queues.discard();
-    this.jobs.discard();
-    this.workers.discard();
-    this.keys.discard();
+  constructor(tables: UndoableTables) {
+    this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
+    this.jobs = tables.drafts("jobs", plainCodec<Job>());
+    this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
+    this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
   }
 }
 
