@@ -43,11 +43,17 @@ function importsOf({ path, text }: Source): Import[] {
     .filter(({ target }) => !target.startsWith(".."));
 }
 
+/** The source files of the `exports` in `package.json`. */
+const ENTRY_POINTS: readonly string[] = [
+  ...readFileSync(join(root, "package.json"), "utf8").matchAll(/"default": "\.\/dist\/(.*)\.js"/g),
+].map(([, path]) => `${path}.ts`);
+
 interface Row {
   readonly names: readonly string[];
   /** `undefined` means that everything may be imported. */
   readonly mayImport: readonly string[] | undefined;
   readonly mayImportTypes: readonly string[];
+  readonly mayImportEntryPoints: boolean;
 }
 
 const quoted = (text = ""): string[] =>
@@ -67,6 +73,7 @@ function layoutOf(folder: string): readonly Row[] {
         names: quoted(names),
         mayImport: allowed === "everything" ? undefined : quoted(values),
         mayImportTypes: quoted(types),
+        mayImportEntryPoints: allowed.includes("the entry points"),
       };
     });
 }
@@ -102,6 +109,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
       if (row === undefined || !target.startsWith(`${folder}/`)) return false;
       const top = topOf(target);
       if (row.names.includes(top) || row.mayImport === undefined) return true;
+      if (row.mayImportEntryPoints && ENTRY_POINTS.includes(target)) return true;
       if (top === "errors.ts") return !row.names.includes("core/");
       return row.mayImport.includes(top) || (isType && row.mayImportTypes.includes(top));
     };
@@ -127,10 +135,11 @@ test.each([
   expect(wrong).toEqual([]);
 });
 
-test("the command line and the page reach the store only through its exports", () => {
+test("the command line and the page use only what the package exports, and general helpers", () => {
+  const general = /^src\/(cli\/|dashboard\/|util\/|errors\.ts$)/;
   const wrong = ["src/cli", "src/dashboard"].flatMap(sourcesIn).flatMap((source) =>
     importsOf(source)
-      .filter(({ target }) => target.startsWith("src/kv/") && target !== "src/kv/index.ts")
+      .filter(({ target }) => !ENTRY_POINTS.includes(target) && !general.test(target))
       .map(({ target }) => `${source.path} -> ${target}`),
   );
   expect(wrong).toEqual([]);

@@ -1,12 +1,12 @@
 /** Options that several commands share, and their values. An invalid one throws `UsageError` with the option and its value. */
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import { Option } from "commander";
 import type { Command } from "commander";
-import { addressFrom } from "../util/address.ts";
-import { messageOf } from "../errors.ts";
+import { messageOf, RaftError } from "../errors.ts";
 import type { TlsOptions } from "../transport/tcp.ts";
+import { addressFrom } from "../util/address.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
@@ -106,6 +106,12 @@ export function textOption<Flags extends string>(
 export function fileFrom(path: string): string {
   if (path !== "") return path;
   throw new UsageError("FILE must not be empty");
+}
+
+/** Throws `RAFT_INVALID_OPTION` if there is a file at `path`. */
+export function assertAbsent(path: string): void {
+  if (existsSync(path))
+    throw new RaftError("RAFT_INVALID_OPTION", `${path} exists: use --force to replace it`);
 }
 
 /** Parses the members in `id=host:port,...`. `RaftNode.start` checks that they are different. */

@@ -2,7 +2,7 @@
 
 import { isRaftError } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
+import { TcpClientLink } from "../transport/tcp.ts";
 import { clientSettings } from "./arguments.ts";
 import type { ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, exitCodeOf, withCause } from "./failures.ts";

@@ -1,7 +1,7 @@
 /** The terminal of a command: its output, and signals such as Ctrl-C. */
 
-import { styleText } from "node:util";
 import type { EventEmitter } from "node:events";
+import { styleText } from "node:util";
 
 export function print(text: string): void {
   process.stdout.write(`${text}\n`);

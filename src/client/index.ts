@@ -1,8 +1,11 @@
 /** Exports of `quorate/client`: clients for any state machine. */
 
 export { RaftClient } from "./client.ts";
+export { MemberClient } from "./member-client.ts";
+export type { MemberClientOptions } from "./member-client.ts";
+export type { CapturedState } from "../interfaces/state-machine.ts";
 export type { CallOptions, ClientOptions, ReadCallOptions } from "./options.ts";
-export type { RemoteStatus } from "../protocol/status.ts";
+export type { RemoteStatus, Traffic } from "../protocol/status.ts";
 export type {
   MemberChange,
   MembersChanged,

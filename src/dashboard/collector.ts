@@ -3,9 +3,7 @@
  * added, and the endpoints can be a part of the members.
  */
 
-import type { Clock, Timer } from "../interfaces/clock.ts";
-import type { MemberStatus } from "../interfaces/members.ts";
-import type { ClientLink } from "../interfaces/transport.ts";
+import type { ClientLink, Clock, MemberStatus, Timer } from "../index.ts";
 import { STORE_NAME } from "../kv/index.ts";
 import type { KvClient } from "../kv/index.ts";
 import { readLocks } from "./locks.ts";

@@ -1,6 +1,6 @@
 /** Lists the locks for the page. */
 
-import type { CallOptions } from "../client/options.ts";
+import type { CallOptions } from "../client/index.ts";
 import type { KvClient, KvListedLock } from "../kv/index.ts";
 import type { LockHolder, LockList, LockState } from "./state.ts";
 

@@ -1,14 +1,11 @@
 /** Asks all members for their status, and combines the answers to one view of the cluster. */
 
-import type { MemberStatus } from "../interfaces/members.ts";
+import { MemberClient } from "../client/index.ts";
+import type { RemoteStatus } from "../client/index.ts";
+import { isRaftError, messageOf } from "../errors.ts";
+import type { ClientLink, Clock, MemberStatus } from "../index.ts";
 import { STORE_NAME } from "../kv/index.ts";
-import type { RemoteStatus } from "../protocol/status.ts";
 import type { Control, Member } from "./state.ts";
-import { RaftClient } from "../client/client.ts";
-import { linkToMember } from "../client/link-to-member.ts";
-import { messageOf } from "../errors.ts";
-import type { Clock } from "../interfaces/clock.ts";
-import type { ClientLink } from "../interfaces/transport.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";
 
@@ -144,7 +141,7 @@ export class Probe {
   readonly address: string;
   /** The last status that has arrived. */
   status: RemoteStatus | undefined;
-  readonly #client: RaftClient;
+  readonly #client: MemberClient;
   readonly #clock: Clock;
   readonly #startedAt: number;
   #answeredAt = -Infinity;
@@ -152,8 +149,7 @@ export class Probe {
   #isAsking = false;
 
   constructor(address: string, link: ClientLink, clock: Clock) {
-    const only = linkToMember(address, link, (error) => (this.#problem = messageOf(error)));
-    this.#client = RaftClient.connect({ endpoints: [address], link: only, clock });
+    this.#client = MemberClient.connect(address, { link, clock, timeoutMs: SILENT_AFTER_MS });
     this.address = address;
     this.#clock = clock;
     this.#startedAt = clock.now();
@@ -179,11 +175,12 @@ export class Probe {
     if (this.#isAsking) return;
     this.#isAsking = true;
     try {
-      this.status = await this.#client.status({ timeoutMs: SILENT_AFTER_MS });
+      this.status = await this.#client.status();
       this.#answeredAt = this.#clock.now();
       this.#problem = "it has stopped answering";
-    } catch {
-      // The link has reported the reason, unless the member accepts connections without answering.
+    } catch (error) {
+      // A timeout says nothing new: the member accepts connections without answering.
+      if (!isRaftError(error, "RAFT_TIMEOUT")) this.#problem = messageOf(error);
     } finally {
       this.#isAsking = false;
     }

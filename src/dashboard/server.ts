@@ -11,16 +11,15 @@ import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } fro
 import type { AddressInfo, Socket } from "node:net";
 import { extname } from "node:path";
 import { messageOf, RaftError } from "../errors.ts";
-import { systemClock } from "../interfaces/clock.ts";
+import { systemClock } from "../index.ts";
 import { KvClient } from "../kv/index.ts";
-import { TcpClientLink } from "../transport/tcp-client.ts";
-import { connectionLimits } from "../transport/tcp-limits.ts";
-import type { TlsOptions } from "../transport/tls.ts";
-import { BACKLOG, WaitingRoom } from "../transport/waiting-room.ts";
+import { TcpClientLink } from "../transport/tcp.ts";
+import type { TlsOptions } from "../transport/tcp.ts";
+import { BACKLOG, connectionLimits, WaitingRoom } from "../util/ports.ts";
 import { Collector } from "./collector.ts";
-import type { Playground } from "./state.ts";
 import { answerGet, answerPost } from "./requests.ts";
 import type { PageAnswer, PageRequests } from "./requests.ts";
+import type { Playground } from "./state.ts";
 
 export interface DashboardOptions {
   /** Addresses of members. */

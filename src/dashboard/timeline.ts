@@ -1,7 +1,7 @@
 /** Records the last minutes of each member, the load, and what has happened in the cluster. */
 
+import type { Traffic } from "../client/index.ts";
 import type { Control, LoadPoint, Member, Note, Span } from "./state.ts";
-import type { Traffic } from "../protocol/status.ts";
 
 /** Time that the timeline covers, in milliseconds. */
 export const TIMELINE_MS: number = 5 * 60_000;

@@ -84,6 +84,6 @@ export type {
 } from "./client/lists.ts";
 export type { QueueStatus as KvListedQueue } from "./protocol/jobs.ts";
 
-export { inspectCommand, STORE_NAME } from "./protocol/commands.ts";
+export { STORE_NAME } from "./protocol/commands.ts";
 export { kvStore } from "./store.ts";
 export type { KvStore, KvStoreOptions } from "./store.ts";

@@ -5,6 +5,7 @@ import type { MonitoringEvents } from "../util/channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
 
+export { queueMetrics } from "./queues.ts";
 export type { MonitoringEvents } from "../util/channels.ts";
 
 type Listeners = {

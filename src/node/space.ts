@@ -16,7 +16,7 @@ import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";
 import { ENTRY_HEADER_BYTES } from "../codec/log-entries.ts";
-import { sizeOf } from "../codec/text.ts";
+import { sizeOf } from "../util/sizes.ts";
 import type { Settings } from "./options.ts";
 
 const KIB = 1024;

@@ -5,12 +5,12 @@
 
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, type TLSSocket } from "node:tls";
-import { type Address, formatAddress } from "../util/address.ts";
-import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
+import { formatAddress, type Address } from "../util/address.ts";
+import { isRaftError, messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./tcp-limits.ts";
 import { secureContextOptions, type TlsOptions } from "./tls.ts";
-import { BACKLOG, WaitingRoom } from "./waiting-room.ts";
 
 /** Maximum number of failed handshakes that are logged in a minute. Strangers can cause any number of different errors. */
 const MAX_WARNINGS_PER_MINUTE = 20;
@@ -147,16 +147,6 @@ export class TcpServer {
 function tlsReason(error: Error, { authorizationError }: TLSSocket): string {
   if (authorizationError) return `the certificate was not accepted: ${String(authorizationError)}`;
   return "reason" in error && typeof error.reason === "string" ? error.reason : messageOf(error);
-}
-
-/** Converts the error of a server that cannot listen to `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. */
-export function cannotListen(address: Address, error: Error): RaftError {
-  const inUse = "code" in error && error.code === "EADDRINUSE";
-  return new RaftError(
-    inUse ? "RAFT_ADDRESS_IN_USE" : "RAFT_INVALID_OPTION",
-    `cannot listen on ${formatAddress(address)}: ${inUse ? "the address is already in use" : error.message}`,
-    { cause: error },
-  );
 }
 
 /** The source of a client connection. */

@@ -30,7 +30,7 @@ import { LogOnce, nameIn } from "./peers.ts";
 import { isBulk } from "./messages.ts";
 import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
 import { TcpConnection } from "./tcp-connection.ts";
-import { connectionLimits, type ConnectionLimits } from "./tcp-limits.ts";
+import { type ConnectionLimits, connectionLimits } from "../util/ports.ts";
 import { TcpPeer } from "./tcp-peer.ts";
 import { secureContextFrom, tlsRule, type TlsOptions } from "./tls.ts";
 import type {

@@ -7,7 +7,7 @@ import { HealthServer } from "../../src/cli/commands/health-server.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
-import { connectionLimits } from "../../src/transport/tcp-limits.ts";
+import { connectionLimits } from "../../src/util/ports.ts";
 import { Journal } from "../support/journal.ts";
 import { manualSystemTimers, strangers } from "../support/strangers.ts";
 import { Events } from "../transport/fixtures.ts";

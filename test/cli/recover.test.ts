@@ -6,7 +6,7 @@ import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { assertNotHalfReplaced, storeIn } from "../../src/cli/data-folder/data-folder.ts";
 import { kvStore } from "../../src/kv/store.ts";
-import { recoverFolders } from "../../src/cli/commands/recover.ts";
+import { recoverFolders } from "../../src/cli/data-folder/recovery.ts";
 import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
 import type { StoredState } from "../../src/core/types.ts";
 import { isRaftError } from "../../src/errors.ts";

@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { Dashboard } from "../../src/dashboard/server.ts";
-import { connectionLimits } from "../../src/transport/tcp-limits.ts";
+import { connectionLimits } from "../../src/util/ports.ts";
 import { strangers } from "../support/strangers.ts";
 
 test.each([

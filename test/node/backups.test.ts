@@ -2,7 +2,7 @@
 
 import { beforeEach, expect, test } from "vitest";
 import { BackupSender } from "../../src/server/backup-sender.ts";
-import { receiveBackup } from "../../src/client/backup-receiver.ts";
+import { MemberClient } from "../../src/client/index.ts";
 import { serveClient } from "../../src/server/server.ts";
 import type { CapturedState } from "../../src/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
@@ -100,11 +100,11 @@ test("a client receives a backup, and gets an error if the member stops before t
   const { clock } = cluster;
   await write("a", "b");
   const link = cluster.network.clientLink("client");
-  const options = { clock, timeoutMs: 1000 };
-  const whole = await clock.settle(receiveBackup(link, "n1:1", options));
+  const member = MemberClient.connect("n1:1", { link, clock, timeoutMs: 1000 });
+  const whole = await clock.settle(member.backup());
   expect(await clock.settle(commandsIn(whole))).toEqual(await cluster.agreement());
 
-  const partial = stepsOf(await clock.settle(receiveBackup(link, "n1:1", options)));
+  const partial = stepsOf(await clock.settle(member.backup()));
   await clock.settle(partial.next());
   await cluster.shutDown("n1");
   await expect(clock.settle(partial.next())).rejects.toMatchObject({

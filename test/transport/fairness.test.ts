@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { type Place, placeToTake } from "../../src/transport/tcp-server.ts";
-import { WaitingRoom } from "../../src/transport/waiting-room.ts";
+import { WaitingRoom } from "../../src/util/ports.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 function newRoom(size: number): (host: string) => Socket {

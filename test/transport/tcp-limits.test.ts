@@ -22,7 +22,7 @@ test.skipIf(process.platform !== "linux").each(["-n $(ulimit -n)", "-n 100", "-S
     const [limit, shown] = run(
       ulimit,
       `import { readFileSync } from "node:fs";
-       import { connectionLimits } from "./tcp-limits.js";
+       import { connectionLimits } from "../util/ports.js";
        const [, shown] = /^Max open files +(\\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"));
        console.log(JSON.stringify([connectionLimits().files, Number(shown)]));`,
     ) as [number, number];
@@ -33,7 +33,7 @@ test.skipIf(process.platform !== "linux").each(["-n $(ulimit -n)", "-n 100", "-S
 test("the limit for open files comes from the shell on systems without /proc", () => {
   const limit = run(
     "-n 100",
-    `import { connectionLimits } from "./tcp-limits.js";
+    `import { connectionLimits } from "../util/ports.js";
      Object.defineProperty(process, "platform", { value: "darwin" });
      console.log(connectionLimits().files);`,
   );

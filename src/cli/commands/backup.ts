@@ -1,20 +1,19 @@
 /** `quorate backup` writes the state of a cluster to a file, and `quorate restore` creates a new cluster from it. */
 
 import type { Command } from "commander";
-import { receiveBackup } from "../../client/backup-receiver.ts";
+import { foundCluster, readBackup, writeBackup } from "../../admin/index.ts";
+import { MemberClient } from "../../client/index.ts";
+import type { CapturedState } from "../../client/index.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
-import { systemClock } from "../../interfaces/clock.ts";
-import type { CapturedState } from "../../interfaces/state-machine.ts";
 import { STORE_NAME } from "../../kv/index.ts";
-import { foundFrom } from "../../node/members/recovery.ts";
-import { fileStorage } from "../../storage/file-storage.ts";
-import { TcpClientLink } from "../../transport/tcp-client.ts";
-import { onAbort } from "../../util/scope.ts";
+import { fileStorage } from "../../storage/index.ts";
+import { TcpClientLink } from "../../transport/tcp.ts";
 import { identifier, throwIfInvalid } from "../../util/check-options.ts";
-import { systemRandom } from "../../util/random.ts";
+import { onAbort } from "../../util/scope.ts";
 import {
   addresses,
   asClient,
+  assertAbsent,
   clientSettings,
   clusterIdOption,
   DEFAULT_CLUSTER_ID,
@@ -22,7 +21,6 @@ import {
   textOption,
 } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
-import { assertAbsent, readBackup, writeBackup } from "../data-folder/backup-file.ts";
 import { finishReplacement, hasData, replaceData } from "../data-folder/data-folder.ts";
 import { describeFailure, Exit } from "../failures.ts";
 import { abortOn, print } from "../terminal.ts";
@@ -62,13 +60,19 @@ incomplete or damaged, nothing is written. The members and the clients of the ol
 async function save(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
   const { endpoints, timeoutMs, tls } = clientSettings(flags);
   const { force = false } = flags;
-  if (!force) await assertAbsent(path);
-  const link = new TcpClientLink({ tls });
+  if (!force) assertAbsent(path);
+  const members = new Map(
+    endpoints.map((at) => [
+      at,
+      MemberClient.connect(at, { timeoutMs, link: new TcpClientLink({ tls }) }),
+    ]),
+  );
+  const close = () => Promise.all([...members.values()].map((member) => member.close()));
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
   // The next part of the state never arrives then, so the incomplete file is deleted.
-  onAbort(stop, () => void link.close());
+  onAbort(stop, () => void close());
   try {
-    const captured = await captureAt(link, endpoints, timeoutMs);
+    const captured = await captureAt(members);
     const createdAt = Date.now();
     const bytes = await writeBackup(path, { ...captured, createdAt }, { force });
     const { index, stateMachine } = captured;
@@ -79,20 +83,16 @@ async function save(path: string, flags: ClientFlags & { readonly force?: true }
     process.stderr.write("The backup was interrupted.\n");
     throw new Exit(1);
   } finally {
-    await link.close();
+    await close();
   }
 }
 
 /** Asks one endpoint after the other until a member starts a backup. */
-async function captureAt(
-  link: TcpClientLink,
-  endpoints: readonly string[],
-  timeoutMs: number,
-): Promise<CapturedState> {
+async function captureAt(members: ReadonlyMap<string, MemberClient>): Promise<CapturedState> {
   const failures: RaftError[] = [];
-  for (const endpoint of endpoints) {
+  for (const [endpoint, member] of members) {
     try {
-      return await receiveBackup(link, endpoint, { clock: systemClock, timeoutMs });
+      return await member.backup();
     } catch (error) {
       if (!isRaftError(error)) throw error;
       failures.push(new RaftError(error.code, `${endpoint}: ${error.message}`, { cause: error }));
@@ -119,9 +119,8 @@ async function load(
       );
     }
     const founder = { clusterId, name, address };
-    const options = { wallTime: Date.now(), random: systemRandom };
     const steps = replaceData(folder, (place) =>
-      foundFrom(fileStorage(place), founder, captured, options),
+      foundCluster(fileStorage(place), founder, captured),
     );
     for await (const _ of steps);
   }

@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
 import type { Command } from "commander";
 import { RaftError } from "../../errors.ts";
-import { systemClock } from "../../interfaces/clock.ts";
+import { systemClock } from "../../index.ts";
 import { KvClient } from "../../kv/index.ts";
 import { integerOption } from "../arguments.ts";
 import { Exit } from "../failures.ts";

@@ -7,13 +7,11 @@ import { createServer } from "node:http";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemClock } from "../../interfaces/clock.ts";
+import { systemClock } from "../../index.ts";
+import type { RaftNode } from "../../index.ts";
 import { Metrics } from "../../metrics/index.ts";
-import type { RaftNode } from "../../node/node.ts";
-import { connectionLimits } from "../../transport/tcp-limits.ts";
-import { cannotListen } from "../../transport/tcp-server.ts";
-import { BACKLOG, WaitingRoom } from "../../transport/waiting-room.ts";
 import { parseAddress } from "../../util/address.ts";
+import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../util/ports.ts";
 
 /** Maximum time to wait until the member is ready, before the answer is no. */
 const READY_WITHIN_MS = 2000;

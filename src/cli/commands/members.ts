@@ -1,18 +1,18 @@
 /** `quorate members`: lists the members of a cluster and changes them. */
 
 import type { Command } from "commander";
-import { RaftClient } from "../../client/client.ts";
-import type { RemoteStatus } from "../../protocol/status.ts";
-import type { MemberChange, MembersChanged, MemberStatus } from "../../interfaces/members.ts";
+import { RaftClient } from "../../client/index.ts";
+import type { RemoteStatus } from "../../client/index.ts";
 import type { RaftError } from "../../errors.ts";
+import type { MemberChange, MembersChanged, MemberStatus } from "../../index.ts";
 import { addressFrom } from "../../util/address.ts";
 import { asClient, clientSettings } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
-import { ask } from "./status.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
+import { ask } from "./status.ts";
 import type { Report } from "./status.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */

@@ -4,18 +4,19 @@ import { once } from "node:events";
 import type { Command } from "commander";
 import { isRaftError, messageOf } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
-import type { Logger } from "../../interfaces/logger.ts";
+import { RaftNode } from "../../index.ts";
 import type {
+  Logger,
+  NodeOptions,
   PeerIdentity,
   PeerMessage,
   Transport,
   TransportContext,
   TransportHandler,
-} from "../../interfaces/transport.ts";
-import { RaftNode } from "../../node/node.ts";
-import type { MemberOptions } from "../../node/options.ts";
-import { fileStorage } from "../../storage/file-storage.ts";
-import type { FileStorageOptions } from "../../storage/file-storage.ts";
+} from "../../index.ts";
+import { queueMetrics } from "../../metrics/index.ts";
+import { fileStorage } from "../../storage/index.ts";
+import type { FileStorageOptions } from "../../storage/index.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
 import type { TcpTransportOptions } from "../../transport/tcp.ts";
 import { callLibc, returnFreedMemory } from "../../util/libc.ts";
@@ -30,10 +31,9 @@ import {
 } from "../arguments.ts";
 import { assertNotHalfReplaced, storeIn } from "../data-folder/data-folder.ts";
 import { UsageError } from "../failures.ts";
-import { HealthServer } from "./health-server.ts";
-import { queueMetrics } from "./queue-metrics.ts";
 import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
 import { abortOn } from "../terminal.ts";
+import { HealthServer } from "./health-server.ts";
 
 const MIB = 1024 * 1024;
 
@@ -51,7 +51,10 @@ export interface NodeSettings {
   readonly health: string | undefined;
   readonly stopWithParent: boolean;
   readonly transport: TcpTransportOptions;
-  readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport">;
+  readonly member: Omit<
+    NodeOptions,
+    "stateMachine" | "storage" | "transport" | "onClient" | "whileLeading"
+  >;
 }
 
 /** The connections of a member with its process. */

@@ -1,27 +1,28 @@
 /** `quorate status` prints the state of each endpoint, and `quorate report` writes it to a file with more details. */
 
+import { writeFile } from "node:fs/promises";
 import { styleText } from "node:util";
 import type { Command } from "commander";
-import { Calls } from "../../client/calls.ts";
-import { RaftClient } from "../../client/client.ts";
-import { linkToMember } from "../../client/link-to-member.ts";
-import { encodeMemberRequest } from "../../protocol/member-requests.ts";
-import type { RemoteStatus } from "../../protocol/status.ts";
+import { MemberClient } from "../../client/index.ts";
+import type { RemoteStatus } from "../../client/index.ts";
+import { isRaftError, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
-import { TcpClientLink } from "../../transport/tcp-client.ts";
+import { TcpClientLink } from "../../transport/tcp.ts";
 import type { TlsOptions } from "../../transport/tcp.ts";
-import { sizeOf } from "../../codec/text.ts";
-import { asClient, clientSettings, connecting, fileFrom, timeoutOption } from "../arguments.ts";
+import { PRIVATE_FILE } from "../../util/folders.ts";
+import { sizeOf } from "../../util/sizes.ts";
+import { version } from "../../util/version.ts";
+import {
+  asClient,
+  assertAbsent,
+  clientSettings,
+  connecting,
+  fileFrom,
+  timeoutOption,
+} from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { print, table } from "../terminal.ts";
-import { writeFile } from "node:fs/promises";
-import { connectToMember } from "../../client/member-connection.ts";
-import { isRaftError, storageFailure } from "../../errors.ts";
-import { systemClock } from "../../interfaces/clock.ts";
-import { PRIVATE_FILE } from "../../util/folders.ts";
-import { version } from "../../util/version.ts";
-import { assertAbsent } from "../data-folder/backup-file.ts";
 
 /** The answer of an endpoint. */
 export type Report =
@@ -67,11 +68,8 @@ async function untilReady(
   timeoutMs: number,
   tls: TlsOptions | undefined,
 ): Promise<string | undefined> {
-  const link = linkToMember(endpoint, new TcpClientLink({ tls }));
-  const calls = new Calls({ endpoints: [endpoint], timeoutMs, link });
-  const query = encodeMemberRequest({ type: "ready" });
   try {
-    await calls.run({ type: "members", query, repetition: query }, () => undefined);
+    await withMember(endpoint, timeoutMs, tls, (member) => member.ready());
     return undefined;
   } catch {
     const report = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), tls);
@@ -80,8 +78,6 @@ async function untilReady(
         ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(report.status)}`
         : describeFailure(report.error);
     return `the member at ${endpoint} is not ready: ${reason}`;
-  } finally {
-    await calls.close();
   }
 }
 
@@ -98,15 +94,25 @@ export async function ask(
   timeoutMs: number,
   tls: TlsOptions | undefined,
 ): Promise<Report> {
-  const failed = new AbortController();
-  const link = linkToMember(endpoint, new TcpClientLink({ tls }), (error) => failed.abort(error));
-  const client = RaftClient.connect({ endpoints: [endpoint], timeoutMs, link });
+  return await withMember(endpoint, timeoutMs, tls, (member) =>
+    member.status().then(
+      (answer) => ({ endpoint, status: answer }),
+      (error: unknown) => ({ endpoint, error: error as RaftError }),
+    ),
+  );
+}
+
+async function withMember<Result>(
+  endpoint: string,
+  timeoutMs: number,
+  tls: TlsOptions | undefined,
+  work: (member: MemberClient) => Promise<Result>,
+): Promise<Result> {
+  const member = MemberClient.connect(endpoint, { timeoutMs, link: new TcpClientLink({ tls }) });
   try {
-    return { endpoint, status: await client.status({ signal: failed.signal }) };
-  } catch (error) {
-    return { endpoint, error: (failed.signal.reason ?? error) as RaftError };
+    return await work(member);
   } finally {
-    await client.close();
+    await member.close();
   }
 }
 
@@ -178,7 +184,7 @@ no keys and no values. The exit code is 1 if no endpoint responds.`,
 /** Writes the file even if no member has answered. */
 async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
   const { endpoints, timeoutMs, tls } = clientSettings(flags);
-  if (!flags.force) await assertAbsent(path);
+  if (!flags.force) assertAbsent(path);
 
   const asked = await Promise.all(endpoints.map((endpoint) => ask(endpoint, timeoutMs, tls)));
   // Members that the user has not named can be those with the problem.
@@ -209,20 +215,10 @@ async function diagnosticsAt(
   tls: TlsOptions | undefined,
 ): Promise<unknown> {
   if ("error" in asked) return null;
-  const link = new TcpClientLink({ tls });
   try {
-    const options = { clock: systemClock, timeoutMs };
-    const connection = await connectToMember(link, asked.endpoint, options);
-    try {
-      const { value } = await connection.request({ type: "diagnose" });
-      return JSON.parse(String(value));
-    } finally {
-      connection.close();
-    }
+    return await withMember(asked.endpoint, timeoutMs, tls, (member) => member.diagnostics());
   } catch (error) {
     if (isRaftError(error)) return { error: describeFailure(error) };
     throw error;
-  } finally {
-    await link.close();
   }
 }

@@ -18,7 +18,7 @@ import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../../errors.ts";
 import { kvStore } from "../../kv/index.ts";
 import type { KvStore } from "../../kv/index.ts";
-import { levelTables } from "../../tables/level.ts";
+import { levelTables } from "../../tables/index.ts";
 import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../util/folders.ts";
 
 /**

@@ -1,17 +1,18 @@
 /** A cluster on this machine. Each member is a `quorate node` in its own process. */
 
-import { EventEmitter, once } from "node:events";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-import { onAbort } from "../../util/scope.ts";
-import type { NodeId, Role, Term } from "../../core/types.ts";
-import { isRaftError, RaftError } from "../../errors.ts";
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
-import { createInterface } from "node:readline";
-import type { RaftErrorCode } from "../../errors.ts";
+import { EventEmitter, once } from "node:events";
 import { createServer } from "node:net";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import type { NodeId } from "../../core/index.ts";
+import { isRaftError, RaftError } from "../../errors.ts";
+import type { RaftErrorCode } from "../../errors.ts";
+import type { Role, Term } from "../../index.ts";
 import { systemRandom } from "../../util/random.ts";
+import { onAbort } from "../../util/scope.ts";
 
 /** The members of a cluster unless another number is given. */
 export const MEMBER_IDS: readonly NodeId[] = memberIds(3);

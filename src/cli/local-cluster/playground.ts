@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { Control, CounterState, MemberAction, Playground } from "../../dashboard/state.ts";
-import { systemClock } from "../../interfaces/clock.ts";
+import { systemClock } from "../../index.ts";
 import { KvClient } from "../../kv/index.ts";
 import type { LocalCluster } from "./cluster.ts";
 

@@ -7,8 +7,8 @@ import { showKeys } from "./keys.ts";
 import { showLoad } from "./load.ts";
 import { showLocks } from "./locks.ts";
 import { showMembers } from "./members.ts";
-import { showNotes, showSummary } from "./summary.ts";
 import { showQueues } from "./queues.ts";
+import { showNotes, showSummary } from "./summary.ts";
 
 const connection = find("#connection");
 const period = findAs(HTMLSelectElement, "#period");

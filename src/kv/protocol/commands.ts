@@ -102,14 +102,6 @@ export function decodeCommand(bytes: Uint8Array, version: number): KvCommand | u
   }
 }
 
-/**
- * Returns the `type` and the fields of a command in a log of the store, for people who inspect it. Returns `undefined` if the bytes are not a
- * valid command. The types and fields can change with each version.
- */
-export function inspectCommand(bytes: Uint8Array): { readonly type: string } | undefined {
-  return decodeCommand(bytes, FORMAT_VERSION);
-}
-
 /** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */
 export function canWait(bytes: Uint8Array): boolean {
   return bytes[0] === CAN_WAIT;

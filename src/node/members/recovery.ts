@@ -52,8 +52,11 @@ export interface Survivor {
 
 /** The first member of a new cluster. */
 export interface Founder {
+  /** The option `clusterId` of the member, which is "quorate" by default. */
   readonly clusterId: string;
+  /** The option `id` of the member. */
   readonly name: string;
+  /** Address at which members and clients reach it. */
   readonly address: string;
 }
 
@@ -131,12 +134,16 @@ export async function foundFrom(
 ): Promise<void> {
   try {
     const { stateMachine } = captured;
-    const { storeId } = await storage.open({
+    const { storeId, state } = await storage.open({
       clusterId,
       name,
       stateMachine,
       newStoreId: randomId(random),
     });
+    if (state.lastIndex > 0 || state.hardState.currentTerm > 0)
+      throw refused(
+        `the storage for the new cluster already has data of ${name}: use an empty one`,
+      );
     const index = firstIndexAfter(Math.max(captured.index, captured.term), wallTime, random);
     const term = index;
     const snapshot = firstSnapshot({ id: idOf(name, storeId), address }, { index, term }, random);

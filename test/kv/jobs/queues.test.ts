@@ -3,7 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { queueMetrics } from "../../../src/cli/commands/queue-metrics.ts";
+import { queueMetrics } from "../../../src/metrics/index.ts";
 import { Calls } from "../../../src/client/calls.ts";
 import type { RaftError } from "../../../src/errors.ts";
 import { KvClient } from "../../../src/kv/client/client.ts";

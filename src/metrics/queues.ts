@@ -1,8 +1,8 @@
-/** The metrics of queues, which `quorate node` adds to those of the member. */
+/** The metrics of queues, which are not made from events, but read from the store. */
 
-import type { KvListedQueue } from "../../kv/index.ts";
-import { Metric } from "../../metrics/prometheus.ts";
-import type { RaftNode } from "../../node/node.ts";
+import type { KvListedQueue } from "../kv/index.ts";
+import { Metric } from "./prometheus.ts";
+import type { RaftNode } from "../node/node.ts";
 
 /** Maximum number of queues that are reported. */
 const MAX_QUEUES = 1000;
@@ -10,8 +10,8 @@ const MAX_QUEUES = 1000;
 const STATES = ["waiting", "delayed", "running", "dead"] as const;
 
 /**
- * Returns the numbers of jobs in the text format of Prometheus. Only the leader reports them, so that a sum over all members counts each job
- * once.
+ * Returns the numbers of jobs of up to 1000 queues in the text format of Prometheus. Append them to `Metrics.text()`. `member` must run
+ * `kvStore`. Only the leader reports them, so that a sum over all members counts each job once. Rejects like `RaftNode.read`.
  */
 export async function queueMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
   if (member.status().role !== "leader") return "";

@@ -1,14 +1,12 @@
-/**
- * Limits the connections of a port whose other side has not shown yet who it is: their number, and the time for each of them.
- *
- * A full room never refuses a new connection, because strangers that reconnect at once would then keep everybody else out. It closes
- * an old one instead. Connections form groups by their host and by whether they have made progress, and the largest group loses its
- * oldest connection. So strangers displace each other. Even among strangers of its own host, a connection has the time in which
- * they open about as many connections as the room holds.
- */
+/** Helpers for all ports on which a process listens: how many connections they accept, and for how long strangers may stay. */
 
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
+import { RaftError } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
+import { formatAddress } from "./address.ts";
+import type { Address } from "./address.ts";
 
 /**
  * Number of connections that the operating system may hold until the server accepts them. Beyond it, attempts to connect are ignored,
@@ -18,6 +16,62 @@ export const BACKLOG = 4096;
 
 /** Size up to which groups count as equally large. Otherwise strangers with many addresses would displace a client with two connections. */
 const SMALL_GROUP = 8;
+
+/** Maximum numbers of incoming connections. Together they leave a quarter of the files of the process to the storage. */
+export interface ConnectionLimits {
+  /** Number of files and sockets that this process may have open. */
+  readonly files: number;
+  readonly clients: number;
+  /** Connections to a member's port that have not completed the handshake. */
+  readonly pending: number;
+  /**
+   * Connections that peers have dialled, in addition to one for each member. Everyone who may connect can do so under many names
+   * or stores.
+   */
+  readonly peers: number;
+  /** Connections of strangers to a port for HTTP. */
+  readonly web: number;
+}
+
+export function connectionLimits(): ConnectionLimits {
+  const files = openFileLimit();
+  const share = (divisor: number, max: number): number =>
+    Math.min(max, Math.floor(files / divisor));
+  return {
+    files,
+    clients: share(2, Infinity),
+    pending: share(8, 1024),
+    peers: share(16, 256),
+    web: share(16, 1024),
+  };
+}
+
+/**
+ * Returns how many files and sockets this process may have open at once, or `Infinity` if that is unknown. `process.report` has this
+ * number, too, but not in Deno, and by default it blocks the process for DNS lookups of all open sockets.
+ */
+function openFileLimit(): number {
+  try {
+    const limit =
+      process.platform === "linux"
+        ? /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1]
+        : execFileSync("/bin/sh", ["-c", "ulimit -n"], { encoding: "utf8" });
+    return Number(limit) > 0 ? Number(limit) : Infinity;
+  } catch {
+    // Windows has no such limit, and a sandbox may hide it.
+    return Infinity;
+  }
+}
+
+/** Converts the error of a server that cannot listen to `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. */
+export function cannotListen(address: Address, error: Error): RaftError {
+  const inUse = "code" in error && error.code === "EADDRINUSE";
+  return new RaftError(
+    inUse ? "RAFT_ADDRESS_IN_USE" : "RAFT_INVALID_OPTION",
+    `cannot listen on ${formatAddress(address)}: ${inUse ? "the address is already in use" : error.message}`,
+    { cause: error },
+  );
+}
 
 export interface WaitingRoomOptions {
   readonly clock: Clock;
@@ -40,6 +94,14 @@ interface Guest {
   hasProgressed: boolean;
 }
 
+/**
+ * Limits the connections of a port whose other side has not shown yet who it is: their number, and the time for each of them.
+ *
+ * A full room never refuses a new connection, because strangers that reconnect at once would then keep everybody else out. It closes
+ * an old one instead. Connections form groups by their host and by whether they have made progress, and the largest group loses its
+ * oldest connection. So strangers displace each other. Even among strangers of its own host, a connection has the time in which
+ * they open about as many connections as the room holds.
+ */
 export class WaitingRoom {
   readonly #options: WaitingRoomOptions;
   /** All connections by their key, the oldest first. */

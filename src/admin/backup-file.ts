@@ -3,14 +3,14 @@
  * and an empty block ends the file.
  */
 
-import { createReadStream } from "node:fs";
-import { open, rename, rm, stat } from "node:fs/promises";
+import { createReadStream, existsSync } from "node:fs";
+import { open, rename, rm } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { RaftError, storageFailure } from "../../errors.ts";
-import type { CapturedState } from "../../interfaces/state-machine.ts";
-import { BlockReader, encodeBlocks } from "../../codec/blocks.ts";
-import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
-import { PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
+import { RaftError, storageFailure } from "../errors.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
+import { BlockReader, encodeBlocks } from "../codec/blocks.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
+import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
 
 const FORMAT = "quorate-backup";
 const VERSION = 4;
@@ -26,12 +26,13 @@ export interface Backup extends CapturedState {
 
 /**
  * Writes a backup to a temporary file, which gets its name when it is complete. Returns its size in bytes. Rejects with
- * `RAFT_STORAGE_FAILED` or an error of the backup. The temporary file is deleted then.
+ * `RAFT_STORAGE_FAILED`, with an error of the backup, or with `RAFT_INVALID_OPTION` if the file exists and `force` is not set. The
+ * temporary file is deleted then.
  */
 export async function writeBackup(
   path: string,
   backup: Backup,
-  { force }: { readonly force: boolean },
+  { force = false }: { readonly force?: boolean | undefined } = {},
 ): Promise<number> {
   const temporary = `${path}.${process.pid}.incomplete`;
   try {
@@ -46,7 +47,7 @@ export async function writeBackup(
     } finally {
       await file.close();
     }
-    if (!force) await assertAbsent(path);
+    if (!force && existsSync(path)) throw new RaftError("RAFT_INVALID_OPTION", `${path} exists`);
     await rename(temporary, path);
     await syncFolder(dirname(resolve(path)));
     return size;
@@ -54,16 +55,6 @@ export async function writeBackup(
     await rm(temporary, { force: true });
     throw storageFailure(error, "cannot write the backup");
   }
-}
-
-/** Rejects with `RAFT_INVALID_OPTION` if there is a file at `path`. */
-export async function assertAbsent(path: string): Promise<void> {
-  const exists = await stat(path).then(
-    () => true,
-    () => false,
-  );
-  if (exists)
-    throw new RaftError("RAFT_INVALID_OPTION", `${path} exists: use --force to replace it`);
 }
 
 /**

@@ -1,0 +1,99 @@
+/** Creates a new cluster from a backup, or from the storages that are left of an old one. */
+
+import { membersOf } from "../core/membership.ts";
+import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
+import type { OpenedStorage, Storage } from "../interfaces/storage.ts";
+import { idOf } from "../node/members/members.ts";
+import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/members/recovery.ts";
+import type { Founder } from "../node/members/recovery.ts";
+import { randomId, systemRandom } from "../util/random.ts";
+
+/**
+ * Writes a state, such as that of `readBackup`, to an empty storage and closes the storage. A node that is started with it is the only
+ * member of a new cluster, which refuses the members of the old one. Rejects with `RAFT_RECOVERY_REFUSED` if the storage has data, which
+ * stays as it is, or with an error of the storage or of the chunks.
+ */
+export async function foundCluster(
+  storage: Storage,
+  founder: Founder,
+  state: CapturedState,
+): Promise<void> {
+  await foundFrom(storage, founder, state, { wallTime: Date.now(), random: systemRandom });
+}
+
+/** The member to which a storage belongs. */
+export interface SurvivorIdentity extends Omit<Founder, "address"> {
+  /** The name of its state machine, or "unnamed". */
+  readonly stateMachine: string;
+}
+
+/** The opened storage of a stopped member whose cluster has lost its majority. */
+export class Survivor {
+  /** The id of the member. */
+  readonly name: string;
+  readonly #clusterId: string;
+  readonly #storage: Storage;
+  readonly #opened: OpenedStorage;
+
+  /** Opens the storage. Rejects like `Storage.open`, for example with `RAFT_LOCKED` if the member still runs. */
+  static async open(storage: Storage, identity: SurvivorIdentity): Promise<Survivor> {
+    const opened = await storage.open({ ...identity, newStoreId: randomId(systemRandom) });
+    return new Survivor(storage, identity, opened);
+  }
+
+  /**
+   * Returns the survivor that has every committed entry that is left. There must be at least one. `lost` has the ids of all other
+   * members, or is `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
+   * clusters, and unless they are copies, if they can still elect a leader or a member is neither given nor lost.
+   */
+  static mostRecent(survivors: readonly Survivor[], lost: readonly string[] | "all"): Survivor {
+    const all = survivors.map((survivor) => ({
+      survivor,
+      id: survivor.#id,
+      state: survivor.#opened.state,
+    }));
+    return (lost === "all" ? mostRecentCopy(all) : mostRecent(all, lost)).survivor;
+  }
+
+  private constructor(
+    storage: Storage,
+    { clusterId, name }: SurvivorIdentity,
+    opened: OpenedStorage,
+  ) {
+    this.name = name;
+    this.#clusterId = clusterId;
+    this.#storage = storage;
+    this.#opened = opened;
+  }
+
+  /**
+   * Applies the whole log to `machine`, and passes the state to `foundCluster`, with the id and the address of this member. Create
+   * `machine` as for a start of the member: with `withClients`, pass its `stateMachine`. `target` must be empty. Rejects with
+   * `RAFT_RECOVERY_REFUSED` if the state is lost.
+   */
+  async recoverTo(target: Storage, machine: StateMachine): Promise<void> {
+    const { state, storeId } = this.#opened;
+    const members = state.configurations.flatMap(({ configuration }) => membersOf(configuration));
+    const address = members.findLast(({ id }) => id === this.#id)?.address ?? "";
+    const stateIndex = (await machine.durable?.open(storeId)) ?? 0;
+    try {
+      const captured = await stateAtEnd(this.#storage, state, machine, stateIndex);
+      await foundCluster(
+        target,
+        { clusterId: this.#clusterId, name: this.name, address },
+        captured,
+      );
+    } finally {
+      await machine.durable?.close();
+    }
+  }
+
+  /** Closes the storage. */
+  async close(): Promise<void> {
+    await this.#storage.close();
+  }
+
+  get #id(): string {
+    return idOf(this.name, this.#opened.storeId);
+  }
+}
