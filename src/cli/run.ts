@@ -44,7 +44,7 @@ const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise
   ],
   schedules: [
     "show the schedules of jobs and their next occurrences",
-    async () => (await import("./commands/schedules.ts")).schedules,
+    async () => (await import("./commands/jobs.ts")).schedules,
   ],
   log: [
     "show the log of a stopped member, and check it for damage",

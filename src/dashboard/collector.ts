@@ -6,9 +6,8 @@
 import type { ClientLink, Clock, MemberStatus, Timer } from "../index.ts";
 import { STORE_NAME } from "../kv/index.ts";
 import type { KvClient } from "../kv/index.ts";
-import { readLocks } from "./locks.ts";
+import { readLocks, readQueues } from "./lists.ts";
 import { answerOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
-import { readQueues } from "./queues.ts";
 import type { DashboardState, LockList, Playground, QueueState } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 

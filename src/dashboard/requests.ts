@@ -2,7 +2,7 @@
 
 import { isRaftError, messageOf } from "../errors.ts";
 import type { Expectation, KvClient, KvValue } from "../kv/index.ts";
-import { readJobs } from "./queues.ts";
+import { readJobs } from "./lists.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
 import type { KeyChange, KeyPage, Playground, ShownKey } from "./state.ts";
 
@@ -100,7 +100,7 @@ const PAGE = 100;
 const MAX_PREVIEW = 200;
 
 /** Lists keys that begin with `prefix`, after the key `after`. */
-export async function listKeys(client: KvClient, prefix: string, after: string): Promise<KeyPage> {
+async function listKeys(client: KvClient, prefix: string, after: string): Promise<KeyPage> {
   const start = after === "" ? prefix : `${after}\0`;
   const { entries, more } = await client.range({ start, limit: PAGE });
   const matching = entries.filter(({ key }) => key.startsWith(prefix));
@@ -109,14 +109,14 @@ export async function listKeys(client: KvClient, prefix: string, after: string):
 }
 
 /** Returns a key with its whole value, or `undefined` if it does not exist. */
-export async function readKey(client: KvClient, key: string): Promise<ShownKey | undefined> {
+async function readKey(client: KvClient, key: string): Promise<ShownKey | undefined> {
   const { value, modifiedIndex } = await client.get(key);
   if (value === undefined || modifiedIndex === undefined) return undefined;
   return shownKey(key, value, modifiedIndex, Infinity);
 }
 
 /** Returns the reason why nothing was changed, or `undefined`. */
-export async function changeKey(
+async function changeKey(
   client: KvClient,
   { key, value, index }: KeyChange,
 ): Promise<string | undefined> {

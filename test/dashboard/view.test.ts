@@ -5,7 +5,7 @@ import type { RemoteStatus } from "../../src/protocol/status.ts";
 import { Load, Timeline, TIMELINE_MS } from "../../src/dashboard/timeline.ts";
 import { knownMembers, viewOf } from "../../src/dashboard/members.ts";
 import type { Answer } from "../../src/dashboard/members.ts";
-import { nextDueIn } from "../../src/dashboard/queues.ts";
+import { nextDueIn } from "../../src/dashboard/lists.ts";
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,

@@ -1,4 +1,4 @@
-/** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. */
+/** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists the schedules. */
 
 import type { Command } from "commander";
 import { isRaftError } from "../../errors.ts";
@@ -202,4 +202,36 @@ async function absenceOf(client: KvClient, queue: string): Promise<string | unde
   const all = names.length > MAX_NAMES ? `${known} and others` : known;
   const advice = names.length === 0 ? "no queue exists yet" : `the queues are ${all}`;
   return `there is no queue ${JSON.stringify(queue)}: ${advice}`;
+}
+
+// `quorate schedules`: lists the schedules of jobs with their next occurrences.
+
+const SCHEDULE_HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT"];
+
+export function schedules(command: Command): void {
+  asClient(command)
+    .description(
+      `Lists all schedules with their last and their next occurrence. The times are in UTC. An occurrence is the last
+one if it has added a job to the queue.`,
+    )
+    .action((flags) => call(flags, (options) => KvClient.connect(options), listSchedules));
+}
+
+async function listSchedules(client: KvClient): Promise<Answer> {
+  const json = (await client.listSchedules()).map(({ last, next, ...schedule }) => ({
+    ...schedule,
+    last: textOf(last),
+    next: textOf(next),
+  }));
+  const rows = json.map(({ name, cron, timeZone, queue, last, next }) => {
+    return [name, cron, timeZone, queue, last ?? "-", next ?? "-"];
+  });
+  const text =
+    rows.length === 0 ? "There are no schedules." : tableWithHeadings(SCHEDULE_HEADINGS, rows);
+  return { json, text };
+}
+
+/** Returns a time such as "2030-01-01T00:00Z". Occurrences are whole minutes. */
+function textOf(moment: Date | undefined): string | null {
+  return moment === undefined ? null : `${moment.toISOString().slice(0, 16)}Z`;
 }

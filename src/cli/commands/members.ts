@@ -228,7 +228,7 @@ function namesOf(named: readonly { readonly id: string }[]): string {
 // Advice on members that do not take part. The leader only knows that they are silent, so the command asks their addresses why.
 
 /** Asks the process at an address for its status, once. */
-export type Ask = (address: string) => Promise<Report>;
+type Ask = (address: string) => Promise<Report>;
 
 /** The process at the address of a member. */
 type Finding =
@@ -240,49 +240,46 @@ type Finding =
 const SILENT_MS = 3000;
 
 /** Returns the status of an endpoint that knows a leader, or else has a cluster, or else answers at all. */
-export async function bestInformed(
+async function bestInformed(
   endpoints: readonly string[],
-  ask: Ask,
+  askAt: Ask,
 ): Promise<RemoteStatus | undefined> {
-  const reports = await Promise.all(endpoints.map(ask));
+  const reports = await Promise.all(endpoints.map(askAt));
   const all = reports.flatMap((report) => ("status" in report ? [report.status] : []));
   return (
     all.find(({ leaderHint }) => leaderHint !== undefined) ??
-    all.find(({ members }) => members.length > 0) ??
+    all.find((each) => each.members.length > 0) ??
     all[0]
   );
 }
 
 /** Returns lines about the members that do not answer this leader. */
-export async function remarksOnSilent(leader: RemoteStatus, ask: Ask): Promise<readonly string[]> {
+async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const silent = leader.members.filter(
     ({ entriesBehind, stalled, lastHeardMs = Infinity }) =>
       !stalled && entriesBehind !== undefined && lastHeardMs > SILENT_MS,
   );
   const remarks = silent.map(async (member) => {
-    const finding = findingFrom(await ask(member.address), member, leader);
+    const finding = findingFrom(await askAt(member.address), member, leader);
     return ["", ...adviceOn(member, finding, leader)];
   });
   return (await Promise.all(remarks)).flat();
 }
 
 /** Returns lines that say why no leader has answered the command. `status` is the present one of another member. */
-export async function remarksWithoutLeader(
-  status: RemoteStatus,
-  ask: Ask,
-): Promise<readonly string[]> {
-  const { id, leaderHint: leader, members } = status;
+async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
+  const { id, leaderHint: leader, members: known } = status;
   if (leader !== undefined) {
-    const report = await ask(leader.address);
+    const report = await askAt(leader.address);
     const reason = "error" in report ? describeFailure(report.error) : "repeat the command";
     return [
       "",
       `${leader.id} leads, according to ${id}, but has not answered this command at ${leader.address}: ${reason}`,
     ];
   }
-  const others = members.filter((member) => member.id !== id);
+  const others = known.filter((member) => member.id !== id);
   const remarks = others.map(async (member) => {
-    const finding = findingFrom(await ask(member.address), member, status);
+    const finding = findingFrom(await askAt(member.address), member, status);
     return `  ${member.id} at ${member.address} ${finding.type === "other" ? finding.text : STATES[finding.type]}`;
   });
   return [
@@ -315,14 +312,14 @@ function adviceOn(
   finding: Finding,
   leader: RemoteStatus,
 ): readonly string[] {
-  const replace = `  quorate members replace ${id}`;
+  const replacement = `  quorate members replace ${id}`;
   const unreached = `${id} runs at ${address}, but does not answer ${leader.id}. Check the network between them, and the logs of both.`;
   switch (finding.type) {
     case "silent":
       return [
         `${id} does not respond at ${address}. The end of its log says why it has stopped.`,
         "After RAFT_COPIED_DATA or RAFT_CORRUPT, or if its data is lost, start it with an empty folder, and then:",
-        replace,
+        replacement,
         "In other cases, remove the cause and restart it.",
       ];
     case "empty":
@@ -330,7 +327,7 @@ function adviceOn(
       if (leader.waitingFor !== undefined) return [unreached];
       return [
         `${id} runs at ${address} with an empty folder. If its data is lost, let it take part again:`,
-        replace,
+        replacement,
       ];
     case "running":
       return [unreached];

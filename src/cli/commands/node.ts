@@ -354,7 +354,7 @@ function lineLogger(id: string, log: MemberHost["log"]): Logger {
 
 // A transport that can lose all messages between this member and the others.
 
-export class SeparableTransport implements Transport {
+class SeparableTransport implements Transport {
   /** Whether messages arrive. Clients can connect in both cases. */
   areReachable = true;
   readonly #transport: Transport;
@@ -379,8 +379,8 @@ export class SeparableTransport implements Transport {
     if (this.areReachable) this.#transport.send(message);
   }
 
-  setPeers(...peers: Parameters<Transport["setPeers"]>): void {
-    this.#transport.setPeers(...peers);
+  setPeers(...members: Parameters<Transport["setPeers"]>): void {
+    this.#transport.setPeers(...members);
   }
 
   identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {

@@ -59,7 +59,7 @@ async function show(flags: ClientFlags & { readonly ready?: true }): Promise<voi
   print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) process.stderr.write(`${problem}\n`);
-  if (problems.length > 0 || reports.every((report) => "error" in report)) throw new Exit(1);
+  if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
 }
 
 /** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */
@@ -72,11 +72,11 @@ async function untilReady(
     await withMember(endpoint, timeoutMs, tls, (member) => member.ready());
     return undefined;
   } catch {
-    const report = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), tls);
+    const reply = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), tls);
     const reason =
-      "status" in report
-        ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(report.status)}`
-        : describeFailure(report.error);
+      "status" in reply
+        ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(reply.status)}`
+        : describeFailure(reply.error);
     return `the member at ${endpoint} is not ready: ${reason}`;
   }
 }
@@ -117,13 +117,13 @@ async function withMember<Result>(
 }
 
 /** Converts the answer to plain data. */
-export function toJson(report: Report): unknown {
-  const { endpoint } = report;
-  if ("error" in report) {
-    const { code } = report.error;
-    return { endpoint, reachable: false, error: { code, message: withCause(report.error) } };
+export function toJson(reply: Report): unknown {
+  const { endpoint } = reply;
+  if ("error" in reply) {
+    const { code } = reply.error;
+    return { endpoint, reachable: false, error: { code, message: withCause(reply.error) } };
   }
-  const { leaderHint, waitingFor = null, ...rest } = report.status;
+  const { leaderHint, waitingFor = null, ...rest } = reply.status;
   return { endpoint, reachable: true, ...rest, leader: leaderHint ?? null, waitingFor };
 }
 
@@ -134,10 +134,10 @@ function toText(reports: readonly Report[]): string {
   return lines.map((line, at) => decorate(line, reports[at - 1])).join("\n");
 }
 
-function rowOf(report: Report): readonly string[] {
-  if ("error" in report) return ["-", report.endpoint, "unreachable"];
-  const { id, address, role, currentTerm, leaderHint, commitIndex } = report.status;
-  const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = report.status;
+function rowOf(reply: Report): readonly string[] {
+  if ("error" in reply) return ["-", reply.endpoint, "unreachable"];
+  const { id, address, role, currentTerm, leaderHint, commitIndex } = reply.status;
+  const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
   return [
     id,
     address,
@@ -152,10 +152,10 @@ function rowOf(report: Report): readonly string[] {
   ];
 }
 
-function decorate(line: string, report: Report | undefined): string {
-  if (report === undefined) return styleText("bold", line);
-  if ("error" in report) return styleText("red", `${line} (${describeFailure(report.error)})`);
-  const { role, waitingFor, space = "ok", disk } = report.status;
+function decorate(line: string, reply: Report | undefined): string {
+  if (reply === undefined) return styleText("bold", line);
+  if ("error" in reply) return styleText("red", `${line} (${describeFailure(reply.error)})`);
+  const { role, waitingFor, space = "ok", disk } = reply.status;
   if (waitingFor !== undefined) return styleText("yellow", `${line} (waits: ${waitingFor})`);
   if (space === "low")
     return styleText(

@@ -111,7 +111,7 @@ const problem = find("#editor .problem");
 let shown: ShownKey | undefined;
 
 /** Shows a key, or an empty form for a new one. Resolves when the dialog is closed. */
-export async function editKey(key: string | undefined, allowsChanges: boolean): Promise<void> {
+async function editKey(key: string | undefined, mayChange: boolean): Promise<void> {
   setText(problem, "");
   shown = undefined;
   if (key !== undefined) {
@@ -120,7 +120,7 @@ export async function editKey(key: string | undefined, allowsChanges: boolean): 
     shown = found;
   }
   const isBytes = shown?.type === "bytes";
-  const isEditable = allowsChanges && !isBytes;
+  const isEditable = mayChange && !isBytes;
   setText(find("#editor-title"), key ?? "New key");
   find("#editor-key").hidden = key !== undefined;
   keyInput.value = key ?? "";
@@ -129,16 +129,16 @@ export async function editKey(key: string | undefined, allowsChanges: boolean): 
   valueInput.value = shown?.text ?? "";
   valueInput.readOnly = !isEditable;
   saveButton.hidden = !isEditable;
-  deleteButton.hidden = !allowsChanges || key === undefined;
-  setText(find("#editor .hint"), hintFor(isBytes, allowsChanges));
+  deleteButton.hidden = !mayChange || key === undefined;
+  setText(find("#editor .hint"), hintFor(isBytes, mayChange));
   dialog.showModal();
   (key === undefined ? keyInput : valueInput).focus();
   await new Promise((resolve) => dialog.addEventListener("close", resolve, { once: true }));
 }
 
-function hintFor(isBytes: boolean, allowsChanges: boolean): string {
+function hintFor(isBytes: boolean, mayChange: boolean): string {
   if (isBytes) return "These bytes are in hexadecimal. The page cannot change them.";
-  return allowsChanges
+  return mayChange
     ? "A saved key does not expire, even if it did before."
     : "To change keys here, start quorate dashboard with --allow-changes.";
 }

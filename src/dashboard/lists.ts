@@ -1,9 +1,9 @@
-/** Lists the queues and their jobs for the page. */
+/** Lists the queues, their jobs and the locks for the page. */
 
 import type { CallOptions } from "../client/index.ts";
 import { systemClock } from "../index.ts";
-import type { KvClient, KvListedJob } from "../kv/index.ts";
-import type { QueueJobs, QueueState } from "./state.ts";
+import type { KvClient, KvListedJob, KvListedLock } from "../kv/index.ts";
+import type { LockHolder, LockList, LockState, QueueJobs, QueueState } from "./state.ts";
 
 const MAX_QUEUES = 100;
 /** Maximum number of jobs that are read to find those that run. */
@@ -49,15 +49,15 @@ export async function readJobs(client: KvClient, queue: string): Promise<QueueJo
     client.listDeadLetters(queue, { limit: MAX_JOBS }),
   ]);
   const order = ["running", "waiting", "delayed"];
-  const shown = jobs.map((job) => ({
+  const listed = jobs.map((job) => ({
     id: job.id,
     state: job.state,
     durationMs: job.durationMs ?? dueIn(job),
     attempt: job.attempt,
     process: job.host === undefined ? undefined : `${job.process}@${job.host}`,
   }));
-  const place = ({ state }: (typeof shown)[number]): number => order.indexOf(state);
-  const sorted = shown.toSorted(
+  const place = ({ state }: (typeof listed)[number]): number => order.indexOf(state);
+  const sorted = listed.toSorted(
     (a, b) => place(a) - place(b) || (a.state === "delayed" ? a.durationMs - b.durationMs : 0),
   );
   return {
@@ -69,4 +69,43 @@ export async function readJobs(client: KvClient, queue: string): Promise<QueueJo
       diedAt: diedAt.getTime(),
     })),
   };
+}
+
+/** Maximum number of holders and waiting processes that are read at a time. */
+const MAX_ENTRIES = 1000;
+const MAX_LOCKS = 100;
+/** Maximum number of processes that the page shows for a lock. */
+const MAX_SHOWN = 10;
+
+export async function readLocks(client: KvClient, options: CallOptions): Promise<LockList> {
+  const entries = await client.listLocks({ ...options, limit: MAX_ENTRIES });
+  const byName = new Map<string, KvListedLock[]>();
+  for (const entry of entries) {
+    const requests = byName.get(entry.name);
+    if (requests === undefined) byName.set(entry.name, [entry]);
+    else requests.push(entry);
+  }
+  const locks = [...byName].map(([name, requests]) => lockFrom(name, requests));
+  return {
+    locks: locks.slice(0, MAX_LOCKS),
+    isPartial: entries.length === MAX_ENTRIES || locks.length > MAX_LOCKS,
+  };
+}
+
+function lockFrom(name: string, requests: readonly KvListedLock[]): LockState {
+  const holders = requests.filter(({ token }) => token !== undefined);
+  const waiters = requests.filter(({ token }) => token === undefined);
+  return {
+    name,
+    isShared: holders.some(({ mode }) => mode === "read"),
+    holders: shown(holders),
+    waiters: shown(waiters),
+    waiting: waiters.length,
+  };
+}
+
+function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
+  return entries
+    .slice(0, MAX_SHOWN)
+    .map(({ host, process, durationMs }) => ({ process: `${process}@${host}`, durationMs }));
 }
