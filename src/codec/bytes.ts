@@ -198,17 +198,6 @@ export class ByteReader {
     return textIn(this.#bytes, start, start + length);
   }
 
-  /** Skips `expected` and returns true if these are the next bytes. */
-  skip(expected: Uint8Array): boolean {
-    const end = this.#at + expected.length;
-    if (end > this.#bytes.length) return false;
-    for (let at = 0; at < expected.length; at += 1) {
-      if (this.#bytes[this.#at + at] !== expected[at]) return false;
-    }
-    this.#at = end;
-    return true;
-  }
-
   #convert(): void {
     const start = this.#take(8);
     converter.setUint32(0, readUint32(this.#bytes, start));

@@ -4,8 +4,7 @@ import { decode, encode } from "../codec/msgpack.ts";
 import type { FoundingState } from "../core/founding.ts";
 import type { Configuration, EntryId, NodeId, SnapshotMeta, Term } from "../core/types.ts";
 import { configurationFromArray, configurationToArray } from "../codec/log-entries.ts";
-import type { ByteReader } from "../codec/bytes.ts";
-import { ByteWriter } from "../codec/bytes.ts";
+import type { ByteReader, ByteWriter } from "../codec/bytes.ts";
 
 /** Maximum length of an id or address in a message, in UTF-16 code units. */
 const MAX_TEXT_LENGTH = 1024;
@@ -29,28 +28,10 @@ export function readText(fields: ByteReader): string {
   return boundedText(fields.text(fields.uint32()));
 }
 
-/** Maximum number of remembered ids: more than a cluster has members. The oldest one is removed first. */
-const MAX_KNOWN_NAMES = 16;
-const MAX_KNOWN_NAME_BYTES = 64;
-/** Ids of servers with their encoding. They are in every message, and looking them up is faster than converting them. */
-const knownNames: { readonly name: string; readonly encoded: Uint8Array }[] = [];
-
-export function writeName(fields: ByteWriter, name: string): void {
-  for (const known of knownNames) if (known.name === name) return fields.bytesOf(known.encoded);
-  writeText(fields, name);
-}
-
-/** Reads the id of a server. Returns the same string object for the same id, because that is faster to compare. */
+/** Reads the id of a server. */
 export function readName(fields: ByteReader): string {
-  for (const known of knownNames) if (fields.skip(known.encoded)) return known.name;
   const name = readText(fields);
   check(name !== "", "the id of a server must not be empty");
-  const writer = new ByteWriter(MAX_KNOWN_NAME_BYTES);
-  writeText(writer, name);
-  if (writer.bytes.length <= MAX_KNOWN_NAME_BYTES) {
-    knownNames.push({ name, encoded: writer.bytes });
-    if (knownNames.length > MAX_KNOWN_NAMES) knownNames.shift();
-  }
   return name;
 }
 

@@ -26,7 +26,6 @@ import {
   readText,
   writeEntryId,
   writeFoundingState,
-  writeName,
   writeSnapshot,
   writeText,
 } from "./message-fields.ts";
@@ -69,8 +68,8 @@ export function encodeMessage(message: PeerMessage): readonly Uint8Array[] {
   const fields = new ByteWriter(USUAL_BYTES);
   fields.integer(wireTypeOf(message));
   fields.integer(GROUP);
-  writeName(fields, message.from);
-  writeName(fields, message.to);
+  writeText(fields, message.from);
+  writeText(fields, message.to);
   if (message.type !== "Founding") fields.integer(message.term);
   writeFields(fields, message);
   const tail = tailOf(message);

@@ -83,11 +83,3 @@ test("reading past the end, or an integer of 2^53, throws RAFT_BAD_FRAME", () =>
   expect(() => new ByteReader(new Uint8Array(7)).text(8)).toThrow(invalid);
   expect(() => new ByteReader(Uint8Array.of(0, 32, 0, 0, 0, 0, 0, 0)).integer()).toThrow(invalid);
 });
-
-test("a reader skips bytes only if they are the next ones", () => {
-  const reader = new ByteReader(Uint8Array.of(1, 2, 3));
-  expect(reader.skip(Uint8Array.of(1, 3))).toBe(false);
-  expect(reader.skip(Uint8Array.of(1, 2))).toBe(true);
-  expect(reader.skip(Uint8Array.of(3, 4))).toBe(false);
-  expect(reader.byte()).toBe(3);
-});
