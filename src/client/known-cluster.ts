@@ -20,7 +20,7 @@ export function wrongStateMachine(
   { stateMachine }: ClusterInfo,
   expected: string | undefined,
 ): RaftError | undefined {
-  if (stateMachine === undefined || stateMachine === (expected ?? UNNAMED)) return undefined;
+  if (stateMachine === (expected ?? UNNAMED)) return undefined;
   const problem =
     expected === undefined
       ? `: if the commands and queries are meant for it, connect with { endpoints, stateMachine: "${stateMachine}" }`

@@ -9,16 +9,12 @@
  */
 
 import { crc32 } from "node:zlib";
-import { arrayFrom, decode, encode } from "./msgpack.ts";
-import type {
-  Configuration,
-  EncodedBytes,
-  Entry,
-  Member,
-  NodeId,
-  RequestedChange,
-} from "../core/types.ts";
-import { messageOf, RaftError } from "../errors.ts";
+import type { Configuration, EncodedBytes, Entry } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
+import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
+import type { Rule } from "../util/check-options.ts";
+import { decode, encode } from "./msgpack.ts";
+import { arrayOf, fields, pack, sparse, textOf, unpackChecked } from "./rules.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "./bytes.ts";
 
 /** Size of an encoded entry without its payload. */
@@ -28,9 +24,31 @@ const CHECKED_FROM = 8;
 const KINDS = ["command", "no-op", "configuration"] as const;
 const NO_PAYLOAD = new Uint8Array(0);
 /** Maximum length of the id of a member and of a cluster uid, in UTF-16 code units. */
-const MAX_ID_LENGTH = 128;
+export const MAX_ID_LENGTH = 128;
 /** `addressFrom` accepts only shorter addresses. */
 const MAX_ADDRESS_LENGTH = 512;
+
+const memberId = textOf(1, MAX_ID_LENGTH);
+
+export const memberRule = fields({ id: memberId, address: textOf(0, MAX_ADDRESS_LENGTH) });
+
+/** The payload of a configuration entry, in MessagePack. */
+export const configurationRule: Rule<Configuration> = sparse(
+  fields({
+    clusterUid: textOf(0, MAX_ID_LENGTH),
+    voters: arrayOf(memberRule),
+    votersOutgoing: arrayOf(memberRule),
+    learners: arrayOf(memberRule),
+    removed: optional(arrayOf(memberId)),
+    change: optional(
+      fields({
+        state: oneOf("pending", "done", "cancelled"),
+        add: arrayOf(fields({ member: memberRule, learner: trueOrFalse })),
+        remove: arrayOf(memberId),
+      }),
+    ),
+  }),
+);
 
 /** Encodes entries one after the other. Copies nothing if they are already adjacent in memory, like those of a new batch. */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
@@ -174,7 +192,7 @@ function payloadOf(entry: Entry): Uint8Array {
   if (entry.kind === "no-op") return NO_PAYLOAD;
   let bytes = configurationBytes.get(entry.configuration);
   if (bytes === undefined) {
-    bytes = encode(configurationToArray(entry.configuration));
+    bytes = encode(pack(configurationRule, entry.configuration));
     configurationBytes.set(entry.configuration, bytes);
   }
   return bytes;
@@ -193,7 +211,7 @@ function decodeEntry(encoded: EncodedBytes): Entry {
     case "no-op":
       return { index, term, time, encoded, kind };
     case "configuration": {
-      const configuration = configurationFromArray(decode(payload));
+      const configuration = unpackChecked(configurationRule, "configuration", decode(payload));
       return { index, term, time, encoded, kind, configuration };
     }
     default:
@@ -205,82 +223,6 @@ function integerAt(block: Uint8Array, at: number): number {
   const value = readInteger(block, at);
   if (!Number.isSafeInteger(value)) {
     throw new RaftError("RAFT_BAD_FRAME", "an integer of an entry is not below 2^53");
-  }
-  return value;
-}
-
-const CHANGE_STATES = ["pending", "done", "cancelled"] as const;
-
-/**
- * Converts a configuration to plain arrays: [clusterUid, voters, votersOutgoing, learners, removed], followed by the last change,
- * if there was one. A member is [id, address].
- */
-export function configurationToArray(configuration: Configuration): readonly unknown[] {
-  const { clusterUid, voters, votersOutgoing, learners, removed = [], change } = configuration;
-  const lists = [voters, votersOutgoing, learners].map((members) => members.map(memberToArray));
-  return [clusterUid, ...lists, removed, ...(change === undefined ? [] : [changeToArray(change)])];
-}
-
-/** Converts a change to [state, added members, removed ids]. An added member is [member, whether it is a learner]. */
-function changeToArray({ state, add, remove }: RequestedChange): readonly unknown[] {
-  return [state, add.map(({ member, learner }) => [memberToArray(member), learner]), remove];
-}
-
-function memberToArray({ id, address }: Member): readonly unknown[] {
-  return [id, address];
-}
-
-/** Reverses `configurationToArray`. Throws `RAFT_BAD_FRAME` if the value has another form or a text is too long. */
-export function configurationFromArray(value: unknown): Configuration {
-  try {
-    const [clusterUid, voters, votersOutgoing, learners, ids, change, ...rest] = arrayFrom(value);
-    if (rest.length > 0) throw new TypeError("too many fields");
-    const removed = arrayFrom(ids).map(idFrom);
-    return {
-      clusterUid: textFrom(clusterUid, MAX_ID_LENGTH),
-      voters: membersFrom(voters),
-      votersOutgoing: membersFrom(votersOutgoing),
-      learners: membersFrom(learners),
-      ...(removed.length > 0 && { removed }),
-      ...(change !== undefined && { change: changeFrom(change) }),
-    };
-  } catch (cause) {
-    throw new RaftError("RAFT_BAD_FRAME", `not a configuration: ${messageOf(cause)}`, { cause });
-  }
-}
-
-function changeFrom(value: unknown): RequestedChange {
-  const [text, added, removed, ...rest] = arrayFrom(value);
-  const state = CHANGE_STATES.find((each) => each === text);
-  if (state === undefined || rest.length > 0) throw new TypeError("not a change");
-  return { state, add: arrayFrom(added).map(addedFrom), remove: arrayFrom(removed).map(idFrom) };
-}
-
-function addedFrom(value: unknown): RequestedChange["add"][number] {
-  const [member, learner, ...rest] = arrayFrom(value);
-  if (typeof learner !== "boolean" || rest.length > 0) throw new TypeError("not an added member");
-  return { member: memberFrom(member), learner };
-}
-
-function membersFrom(value: unknown): readonly Member[] {
-  return arrayFrom(value).map(memberFrom);
-}
-
-function memberFrom(value: unknown): Member {
-  const [id, address, ...rest] = arrayFrom(value);
-  if (rest.length > 0) throw new TypeError("not a member");
-  return { id: idFrom(id), address: textFrom(address, MAX_ADDRESS_LENGTH) };
-}
-
-function idFrom(value: unknown): NodeId {
-  const id = textFrom(value, MAX_ID_LENGTH);
-  if (id === "") throw new TypeError("an id is empty");
-  return id;
-}
-
-function textFrom(value: unknown, maxLength: number): string {
-  if (typeof value !== "string" || value.length > maxLength) {
-    throw new TypeError(`not a string of at most ${maxLength} characters`);
   }
   return value;
 }

@@ -5,7 +5,7 @@
  */
 
 import { messageOf } from "../errors.ts";
-import { anything, format, isObject, NO_PROBLEMS } from "../util/check-options.ts";
+import { anything, format, integer, isObject, must, NO_PROBLEMS } from "../util/check-options.ts";
 import type { Rule, Rules } from "../util/check-options.ts";
 import { arrayFrom, malformed } from "./msgpack.ts";
 
@@ -27,6 +27,9 @@ export type Variant<Table, Type extends keyof Table = keyof Table> = {
   [Each in Type]: { readonly type: Each } & Fields<Table[Each]>;
 }[Type];
 
+/** Maximum length of the problem in the error of `checked`. It quotes received data, which can be large. */
+const MAX_PROBLEM_LENGTH = 300;
+
 /** Converts a valid value to the plain data that is sent or stored. Fields without a rule are left out. */
 export function pack(rule: Rule, value: unknown): unknown {
   return value === undefined || rule.pack === undefined ? value : rule.pack(value);
@@ -35,6 +38,30 @@ export function pack(rule: Rule, value: unknown): unknown {
 /** Reverses `pack`. Throws `RAFT_BAD_FRAME` if the data has another form. The caller must then check the value with the rule. */
 export function unpack(rule: Rule, packed: unknown): unknown {
   return packed === undefined || rule.unpack === undefined ? packed : rule.unpack(packed);
+}
+
+/** Returns a received value. Throws `RAFT_BAD_FRAME` if it does not follow the rule. `name` is a noun for the message. */
+export function checked<Value>(rule: Rule<Value>, name: string, value: unknown): Value {
+  const [problem] = rule(`the ${name}`, value);
+  if (problem !== undefined) throw malformed(`${name}: ${problem.slice(0, MAX_PROBLEM_LENGTH)}`);
+  return value as Value;
+}
+
+/** Reverses `pack` and checks the value. Throws `RAFT_BAD_FRAME`. */
+export function unpackChecked<Value>(rule: Rule<Value>, name: string, packed: unknown): Value {
+  return checked(rule, name, unpack(rule, packed));
+}
+
+export const natural = integer(0);
+
+export const anyText = must<string>("a string", (value) => typeof value === "string");
+
+/** Requires a string of `min` to `max` UTF-16 code units. */
+export function textOf(min: number, max: number): Rule<string> {
+  return must(
+    `a string of ${min} to ${max} characters`,
+    (value) => typeof value === "string" && value.length >= min && value.length <= max,
+  );
 }
 
 /** Requires an object with these fields. They are packed in this order. */
@@ -58,6 +85,34 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
       for (const { field, rule } of entries) value[field] = unpack(rule, values[at++]);
       if (at !== values.length) throw malformed("list of fields");
       return value;
+    },
+  });
+}
+
+/** Like `fields`, but packs a map with the names. `unpack` ignores unknown names, so later versions can add fields. */
+export function namedFields<All extends Rules>(
+  rules: All,
+): Rule<{ readonly [Name in keyof All]: Accepted<All[Name]> }> {
+  const convertWith = (convert: typeof pack) => (value: unknown) => {
+    if (!isObject(value)) throw malformed("value instead of a map");
+    const entries = Object.entries(rules);
+    return Object.fromEntries(entries.map(([name, rule]) => [name, convert(rule, value[name])]));
+  };
+  return Object.assign(fields<Rules>(rules) as Rule<never>, {
+    pack: convertWith(pack),
+    unpack: convertWith(unpack),
+  });
+}
+
+/** Changes a rule for an object, so that `unpack` leaves out the fields that are `undefined`. */
+export function sparse<Value>(
+  rule: Rule<Value>,
+): Rule<{ [Name in keyof Value]: Exclude<Value[Name], undefined> }> {
+  return Object.assign((name: string, value: unknown) => rule(name, value), {
+    pack: (value: unknown) => pack(rule, value),
+    unpack(packed: unknown) {
+      const entries = Object.entries(unpack(rule, packed) as object);
+      return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
     },
   });
 }
@@ -89,7 +144,7 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
 }
 
 /** Requires a list of at most `max` items. A problem says which item has it. */
-export function arrayOf<Item>(rule: Rule<Item>, max: number): Rule<readonly Item[]> {
+export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly Item[]> {
   const check = (name: string, value: unknown): readonly string[] => {
     if (!Array.isArray(value) || value.length > max)
       return [`${name} must be a list of at most ${max} items, not ${format(value)}`];

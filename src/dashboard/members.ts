@@ -40,9 +40,7 @@ export function stateMachineOf(
   known: readonly MemberStatus[],
 ): string | undefined {
   const statuses = known.flatMap((member) => answerOf(member, answers)?.status ?? []);
-  const status = leaderOf(statuses) ?? statuses[0];
-  // Members that are too old to say it are taken for members of the store.
-  return status && (status.stateMachine ?? STORE_NAME);
+  return (leaderOf(statuses) ?? statuses[0])?.stateMachine;
 }
 
 /** Returns the leader with the highest term: an older one may not know yet that it was replaced. */

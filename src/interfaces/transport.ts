@@ -87,8 +87,8 @@ export interface PeerIdentity {
   readonly address: string;
   /** The highest format version that its state machine supports, at least 1. */
   readonly formatVersion: number;
-  /** The name of its state machine. `undefined` if the member is too old to say it. */
-  readonly stateMachine?: string | undefined;
+  /** The name of its state machine. */
+  readonly stateMachine: string;
 }
 
 /** A member to which the transport keeps a connection. */

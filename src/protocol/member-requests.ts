@@ -3,52 +3,31 @@
  * like queries do.
  */
 
-import { arrayFrom, encode, malformed } from "../codec/msgpack.ts";
+import { encode } from "../codec/msgpack.ts";
+import { anyText, pack, unpackChecked, variants } from "../codec/rules.ts";
+import type { Accepted } from "../codec/rules.ts";
+import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 
-export type MemberRequest =
+const memberRequestRule = variants({
   /**
    * The node checks the change, so it can be any value. `repeated`: an earlier attempt may have started the change. If it was
    * cancelled since, it is not started again.
    */
-  | { readonly type: "change"; readonly change: unknown; readonly repeated: boolean }
-  | { readonly type: "cancel" }
+  change: { change: anything, repeated: trueOrFalse },
+  cancel: {},
   /** Waits until the member has caught up. */
-  | { readonly type: "ready" }
+  ready: {},
   /** Without a `target`, any member but `from` may lead afterwards. So a repeated request changes the leader only once. */
-  | { readonly type: "transfer"; readonly target: string | undefined; readonly from: string };
+  transfer: { target: optional(anyText), from: anyText },
+});
 
-const CHANGE = 0;
-const CANCEL = 1;
-const TRANSFER = 2;
-const READY = 3;
+export type MemberRequest = Accepted<typeof memberRequestRule>;
 
 export function encodeMemberRequest(request: MemberRequest): Uint8Array {
-  switch (request.type) {
-    case "change":
-      return encode([CHANGE, request.change, request.repeated]);
-    case "cancel":
-      return encode([CANCEL]);
-    case "ready":
-      return encode([READY]);
-    case "transfer":
-      return encode([TRANSFER, request.target ?? null, request.from]);
-  }
+  return encode(pack(memberRequestRule, request));
 }
 
 /** Checks and converts a decoded request. Throws `RAFT_BAD_FRAME` if it is invalid. */
 export function memberRequestFrom(value: unknown): MemberRequest {
-  const fields = arrayFrom(value);
-  const [type, second, third] = fields;
-  if (type === CHANGE && fields.length === 3 && typeof third === "boolean")
-    return { type: "change", change: second, repeated: third };
-  if (type === CANCEL && fields.length === 1) return { type: "cancel" };
-  if (type === READY && fields.length === 1) return { type: "ready" };
-  const target = second ?? undefined;
-  const isTransfer =
-    type === TRANSFER &&
-    fields.length === 3 &&
-    typeof third === "string" &&
-    (target === undefined || typeof target === "string");
-  if (!isTransfer) throw malformed("request to change members");
-  return { type: "transfer", target, from: third };
+  return unpackChecked(memberRequestRule, "request to change members", value);
 }

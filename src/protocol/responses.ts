@@ -17,12 +17,21 @@
  */
 
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import {
+  anyText,
+  arrayOf,
+  checked,
+  namedFields,
+  natural,
+  textOf,
+  variants,
+} from "../codec/rules.ts";
 import type { LogIndex } from "../core/types.ts";
 import { ERROR_CODES, RaftError } from "../errors.ts";
-import type { LeaderHint, Outcome } from "../errors.ts";
+import { oneOf, optional } from "../util/check-options.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 9;
+export const PROTOCOL_VERSION: number = 10;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A single one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;
@@ -64,8 +73,8 @@ export interface ClusterInfo {
   readonly clusterUid: string;
   /** The addresses of the members, at most `MAX_ADDRESSES`. */
   readonly addresses: readonly string[];
-  /** Name of the state machine. `undefined` if the node is too old to say it. */
-  readonly stateMachine?: string | undefined;
+  /** Name of the state machine. */
+  readonly stateMachine: string;
 }
 
 /** Identifies the command at a log index. */
@@ -92,11 +101,31 @@ interface WaitingInfo {
 /** An item in a frame of a node. */
 export type NodeItem = ClientResponse | WaitingInfo | ClusterInfo | TimelineInfo;
 
+/** Each write has a `DoneResponse`, and most frames have a `TimelineInfo`. So these two are arrays that begin with a code. */
 const DONE = 0;
-const FAILED = 1;
-const CLUSTER = 2;
-const TIMELINE = 3;
-const WAITING = 4;
+const TIMELINE = 1;
+
+export const leaderHintRule = namedFields({
+  id: anyText,
+  address: textOf(1, MAX_CLIENT_FRAME_BYTES),
+});
+
+/** The other items are sent as these maps. */
+const itemRule = variants({
+  failed: {
+    id: natural,
+    code: anyText,
+    message: anyText,
+    outcome: optional(oneOf("rejected", "unknown")),
+    leader: optional(leaderHintRule),
+  },
+  waiting: { ids: arrayOf(natural) },
+  cluster: {
+    clusterUid: anyText,
+    addresses: arrayOf(anyText, MAX_ADDRESSES),
+    stateMachine: anyText,
+  },
+});
 
 /**
  * Encodes responses in their order, in as few frames as the limits allow. Each frame is encoded when it is requested.
@@ -114,7 +143,7 @@ function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly u
   const items: unknown[] = [];
   let size = 0;
   for (const response of responses.slice(first, first + MAX_ITEMS_PER_FRAME)) {
-    const item = responseToArray(response);
+    const item = packItem(response);
     size += roughSizeOf(item);
     if (size > TARGET_FRAME_BYTES && items.length > 0) break;
     items.push(item);
@@ -124,7 +153,7 @@ function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly u
 
 /** Decodes a frame of responses. Throws `RAFT_BAD_FRAME` if it is invalid. Bytes in values are views of the frame. */
 export function decodeResponses(frame: Uint8Array): readonly NodeItem[] {
-  return itemsOf(frame).map(responseFrom);
+  return itemsOf(frame).map(itemFrom);
 }
 
 /**
@@ -145,98 +174,52 @@ export function roughSizeOf(value: unknown): number {
 function itemsOf(frame: Uint8Array): readonly unknown[] {
   if (frame.length > MAX_CLIENT_FRAME_BYTES)
     throw badFrame(`has ${frame.length} bytes; the maximum is ${MAX_CLIENT_FRAME_BYTES}`);
-  const fields = arrayFrom(decode(frame));
-  if (fields[0] !== PROTOCOL_VERSION)
-    throw badFrame(`has version ${String(fields[0])}, not ${PROTOCOL_VERSION}`);
-  const items = arrayFrom(fields[1]);
-  if (fields.length !== 2 || items.length === 0 || items.length > MAX_ITEMS_PER_FRAME) {
+  const parts = arrayFrom(decode(frame));
+  if (parts[0] !== PROTOCOL_VERSION)
+    throw badFrame(`has version ${String(parts[0])}, not ${PROTOCOL_VERSION}`);
+  const items = arrayFrom(parts[1]);
+  if (parts.length !== 2 || items.length === 0 || items.length > MAX_ITEMS_PER_FRAME) {
     throw badFrame(`must contain 1 to ${MAX_ITEMS_PER_FRAME} responses and nothing else`);
   }
   return items;
 }
 
-function responseToArray(response: NodeItem): readonly unknown[] {
-  if (response.type === "cluster")
-    return [
-      CLUSTER,
-      response.clusterUid,
-      response.addresses.slice(0, MAX_ADDRESSES),
-      response.stateMachine,
-    ];
-  if (response.type === "timeline")
-    return [TIMELINE, response.index, response.marks.map(({ index, hash }) => [index, hash])];
-  if (response.type === "waiting") return [WAITING, response.ids];
-  if (response.type === "done") return [DONE, response.id, response.index, response.value];
-  const { code, message, outcome, leader } = response.error;
-  return [
-    FAILED,
-    response.id,
-    code,
-    message,
-    outcome ?? null,
-    leader === undefined ? null : [leader.id, leader.address],
-  ];
+function packItem(item: NodeItem): unknown {
+  if (item.type === "done") return [DONE, item.id, item.index, item.value];
+  if (item.type === "timeline")
+    return [TIMELINE, item.index, item.marks.map(({ index, hash }) => [index, hash])];
+  if (item.type === "cluster")
+    return { ...item, addresses: item.addresses.slice(0, MAX_ADDRESSES) };
+  if (item.type !== "failed") return item;
+  const { code, message, outcome, leader } = item.error;
+  return { type: "failed", id: item.id, code, message, outcome, leader };
 }
 
-function responseFrom(value: unknown): NodeItem {
-  const fields = arrayFrom(value);
-  if (fields[0] === CLUSTER) return clusterFrom(fields);
-  if (fields[0] === TIMELINE) return timelineFrom(fields);
-  if (fields[0] === WAITING) return { type: "waiting", ids: arrayFrom(fields[1]).map(naturalFrom) };
-  const [type, number, third, fourth] = fields;
-  const id = naturalFrom(number);
-  if (type === DONE && fields.length === 4) {
-    return { type: "done", id, index: naturalFrom(third), value: fourth };
-  }
-  if (type === FAILED && fields.length === 6)
-    return { type: "failed", id, error: errorFrom(fields) };
-  throw badFrame("contains an invalid response");
-}
-
-function clusterFrom([, clusterUid, list, name]: readonly unknown[]): ClusterInfo {
-  const addresses = arrayFrom(list);
-  const isValid =
-    typeof clusterUid === "string" &&
-    addresses.length <= MAX_ADDRESSES &&
-    addresses.every((address) => typeof address === "string");
-  if (!isValid) throw badFrame("contains an invalid description of the cluster");
-  const stateMachine = typeof name === "string" ? name : undefined;
-  return { type: "cluster", clusterUid, addresses, stateMachine };
-}
-
-function timelineFrom([, index, list]: readonly unknown[]): TimelineInfo {
-  const marks = arrayFrom(list).map((mark) => {
-    const fields = arrayFrom(mark);
-    return { index: naturalFrom(fields[0]), hash: naturalFrom(fields[1]) };
-  });
-  return { type: "timeline", index: naturalFrom(index), marks };
-}
-
-function errorFrom([, , code, message, outcome, leader]: readonly unknown[]): RaftError {
-  if (typeof code !== "string" || typeof message !== "string" || !isOutcome(outcome)) {
-    throw badFrame("contains an invalid error");
-  }
-  const options = { outcome: outcome ?? undefined, leader: leaderHintFrom(leader) };
+function itemFrom(packed: unknown): NodeItem {
+  if (Array.isArray(packed)) return frequentItemFrom(packed);
+  const item = checked(itemRule, "response", packed);
+  if (item.type !== "failed") return item;
+  const { id, code, message, outcome, leader } = item;
   const known = ERROR_CODES.find((each) => each === code);
   // The node may be newer and use codes that this version does not know. Only the outcome matters then.
-  if (known === undefined) return new RaftError("RAFT_INTERNAL", `${code}: ${message}`, options);
-  return new RaftError(known, message, options);
+  const text = known === undefined ? `${code}: ${message}` : message;
+  return {
+    type: "failed",
+    id,
+    error: new RaftError(known ?? "RAFT_INTERNAL", text, { outcome, leader }),
+  };
 }
 
-/**
- * Checks and converts a received leader hint: [id, address], or nil if the leader is unknown. Throws `RAFT_BAD_FRAME`.
- */
-export function leaderHintFrom(value: unknown): LeaderHint | undefined {
-  if (value === null || value === undefined) return undefined;
-  const [id, address, ...rest] = arrayFrom(value);
-  if (typeof id !== "string" || typeof address !== "string" || address === "" || rest.length > 0) {
-    throw badFrame("contains an invalid leader hint");
-  }
-  return { id, address };
-}
-
-function isOutcome(value: unknown): value is Outcome | null {
-  return value === "rejected" || value === "unknown" || value === null;
+function frequentItemFrom(parts: readonly unknown[]): DoneResponse | TimelineInfo {
+  const [code, first, second, value] = parts;
+  if (code === DONE && parts.length === 4)
+    return { type: "done", id: naturalFrom(first), index: naturalFrom(second), value };
+  if (code !== TIMELINE) throw badFrame("contains an invalid response");
+  const marks = arrayFrom(second).map((mark) => {
+    const [index, hash] = arrayFrom(mark);
+    return { index: naturalFrom(index), hash: naturalFrom(hash) };
+  });
+  return { type: "timeline", index: naturalFrom(first), marks };
 }
 
 export function badFrame(problem: string): RaftError {

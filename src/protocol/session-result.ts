@@ -1,15 +1,11 @@
-/**
- * The results of a state machine with sessions. They are sent as an array of a code and, depending on the code, a log
- * index with the result of a command, a session id, or a reason.
- */
+/** The results of a state machine with sessions. */
 
 import type { LogIndex } from "../core/types.ts";
-import { arrayFrom, malformed, naturalFrom } from "../codec/msgpack.ts";
+import { malformed, naturalFrom } from "../codec/msgpack.ts";
+import { checked, variants } from "../codec/rules.ts";
+import { integer, oneOf } from "../util/check-options.ts";
 
-/**
- * The reasons why a copy of a command was not executed. The code of a reason is its position in this list. Codes are part of
- * the client protocol, so they must never change.
- */
+/** The reasons why a copy of a command was not executed. */
 const REASONS = [
   /** The session does not exist: it has expired, was evicted or closed, or never existed. */
   "session-expired",
@@ -56,41 +52,22 @@ export interface Refused {
 /** The result of a session command. */
 export type SessionResult<Result> = AppliedResult<Result> | SessionOpened | SessionClosed | Refused;
 
-/** Codes of the results. They are part of the client protocol, so they must never change. */
-const APPLIED = 0;
-const OPENED = 1;
-const CLOSED = 2;
-const REFUSED = 3;
+/** An `AppliedResult` is sent as [index, result], because each write has one. The other results are sent as these maps. */
+const otherResults = variants({
+  opened: { sessionId: integer(1) },
+  closed: {},
+  refused: { reason: oneOf(...REASONS) },
+});
 
 /** Converts a result to plain data. The result of the command in it must be plain data already. */
-export function sessionResultToArray(outcome: SessionResult<unknown>): readonly unknown[] {
-  switch (outcome.type) {
-    case "applied":
-      return [APPLIED, outcome.index, outcome.result];
-    case "opened":
-      return [OPENED, outcome.sessionId];
-    case "closed":
-      return [CLOSED];
-    case "refused":
-      return [REFUSED, REASONS.indexOf(outcome.reason)];
-  }
+export function packSessionResult(outcome: SessionResult<unknown>): unknown {
+  return outcome.type === "applied" ? [outcome.index, outcome.result] : outcome;
 }
 
-/**
- * Checks and converts an array of `sessionResultToArray`, except for the result of the command in it. Throws
- * `RAFT_BAD_FRAME` if the array is invalid.
- */
+/** Reverses `packSessionResult`, except for the result of the command. Throws `RAFT_BAD_FRAME` if the value is invalid. */
 export function sessionResultFrom(value: unknown): SessionResult<unknown> {
-  const fields = arrayFrom(value);
-  const [code] = fields;
-  if (code === CLOSED && fields.length === 1) return { type: "closed" };
-  const number = naturalFrom(fields[1]);
-  if (code === APPLIED && fields.length === 3 && number > 0)
-    return { type: "applied", index: number, result: fields[2] };
-  if (code === OPENED && fields.length === 2 && number > 0)
-    return { type: "opened", sessionId: number };
-  const reason = REASONS[number];
-  if (code === REFUSED && fields.length === 2 && reason !== undefined)
-    return { type: "refused", reason };
-  throw malformed("result of a client session");
+  if (!Array.isArray(value)) return checked(otherResults, "result of a client session", value);
+  const index = naturalFrom(value[0]);
+  if (value.length !== 2 || index === 0) throw malformed("result of a client session");
+  return { type: "applied", index, result: value[1] };
 }

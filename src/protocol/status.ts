@@ -1,12 +1,13 @@
-/** The status of a node as clients see it, and its encoding. */
+/** The status of a node as clients see it, and its encoding. It is sent as a map, so later versions can add fields. */
 
 import type { LogIndex, Role, Term } from "../core/types.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import { SPACE_LEVELS } from "../interfaces/storage.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
-import { arrayFrom, malformed, naturalFrom } from "../codec/msgpack.ts";
+import { anyText, arrayOf, namedFields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import type { LeaderHint } from "../errors.ts";
-import { leaderHintFrom } from "./responses.ts";
+import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
+import { leaderHintRule } from "./responses.ts";
 
 /** The status of a node at the time of the request, according to the node itself. */
 export interface RemoteStatus {
@@ -14,8 +15,8 @@ export interface RemoteStatus {
   readonly address: string;
   /** Random id of the cluster, or `""` if the node has none yet. */
   readonly clusterUid: string;
-  /** Name of the state machine: `"quorate/kv"` for the key-value store. `undefined` if the node is older than this client. */
-  readonly stateMachine?: string | undefined;
+  /** Name of the state machine: `"quorate/kv"` for the key-value store. */
+  readonly stateMachine: string;
   readonly role: Role;
   readonly currentTerm: Term;
   /** The leader, as far as the node knows. The node itself if it leads. */
@@ -34,9 +35,8 @@ export interface RemoteStatus {
    * Otherwise `undefined`.
    */
   readonly waitingFor: string | undefined;
-  /** `undefined` if the node is older than this client. */
-  readonly traffic?: Traffic | undefined;
-  /** The space on the disk a few seconds ago. `undefined` if the node is older than this client, or does not measure it. */
+  readonly traffic: Traffic;
+  /** The space on the disk a few seconds ago. `undefined` if the node does not measure it. */
   readonly disk?: DiskUsage | undefined;
   /** The level of the space on the disk. `undefined` if `disk` is. */
   readonly space?: SpaceLevel | undefined;
@@ -55,142 +55,69 @@ export interface Traffic {
   readonly readMs: number;
 }
 
-const ROLES: readonly Role[] = ["follower", "pre-candidate", "candidate", "leader"];
+/** A duration can be a fraction, but is sent in whole milliseconds. */
+const wholeMs = Object.assign(integer(0), { pack: Math.round });
 
-export function statusToArray(status: RemoteStatus): readonly unknown[] {
-  const { disk, leaderHint, traffic } = status;
-  return [
-    status.id,
-    status.address,
-    status.role,
-    leaderHint === undefined ? null : [leaderHint.id, leaderHint.address],
-    membersToArray(status.members),
-    status.currentTerm,
-    status.commitIndex,
-    status.lastApplied,
-    status.firstIndex,
-    status.lastIndex,
-    status.snapshotIndex,
-    status.waitingFor ?? null,
-    status.clusterUid,
-    traffic === undefined ? null : trafficToArray(traffic),
-    disk === undefined ? null : diskToArray(disk, status.space),
-    status.stateMachine ?? null,
-  ];
+/** A level that only a later version knows becomes `undefined`. */
+const spaceRule = Object.assign(optional(oneOf(...SPACE_LEVELS)), {
+  unpack: (packed: unknown) => SPACE_LEVELS.find((level) => level === packed),
+});
+
+const membersRule = arrayOf(
+  namedFields({
+    id: anyText,
+    storeId: anyText,
+    address: anyText,
+    learner: trueOrFalse,
+    entriesBehind: optional(natural),
+    lastHeardMs: optional(wholeMs),
+    stalled: trueOrFalse,
+    space: spaceRule,
+  }),
+);
+
+const statusRule = namedFields({
+  id: anyText,
+  address: anyText,
+  clusterUid: anyText,
+  stateMachine: anyText,
+  role: oneOf("follower", "pre-candidate", "candidate", "leader"),
+  currentTerm: natural,
+  leaderHint: optional(leaderHintRule),
+  commitIndex: natural,
+  lastApplied: natural,
+  firstIndex: natural,
+  lastIndex: natural,
+  snapshotIndex: natural,
+  members: membersRule,
+  waitingFor: optional(anyText),
+  traffic: namedFields({ writes: natural, writeMs: wholeMs, reads: natural, readMs: wholeMs }),
+  disk: optional(
+    namedFields({
+      usedBytes: natural,
+      freeBytes: natural,
+      reserveBytes: natural,
+      roomBytes: must<number>("a number", Number.isFinite),
+    }),
+  ),
+  space: spaceRule,
+});
+
+/** Converts a status to plain data. Leaves out the fields that `RemoteStatus` does not have. */
+export function packStatus(status: RemoteStatus): unknown {
+  return pack(statusRule, status);
 }
 
-/** Checks and converts an array of `statusToArray`. Throws `RAFT_BAD_FRAME` if it is invalid. */
+/** Reverses `packStatus`. Throws `RAFT_BAD_FRAME` if the value is invalid. */
 export function statusFrom(value: unknown): RemoteStatus {
-  const fields = arrayFrom(value);
-  const [id, address, , hint, members] = fields;
-  const waitingFor = fields[11] ?? undefined;
-  const clusterUid = fields[12];
-  const role = ROLES.find((each) => each === fields[2]);
-  if (
-    typeof clusterUid !== "string" ||
-    typeof id !== "string" ||
-    typeof address !== "string" ||
-    role === undefined ||
-    (waitingFor !== undefined && typeof waitingFor !== "string")
-  ) {
-    throw malformed("status of a node");
-  }
-  return {
-    id,
-    address,
-    clusterUid,
-    role,
-    leaderHint: leaderHintFrom(hint),
-    members: membersFrom(members),
-    waitingFor,
-    currentTerm: naturalFrom(fields[5]),
-    commitIndex: naturalFrom(fields[6]),
-    lastApplied: naturalFrom(fields[7]),
-    firstIndex: naturalFrom(fields[8]),
-    lastIndex: naturalFrom(fields[9]),
-    snapshotIndex: naturalFrom(fields[10]),
-    traffic: trafficFrom(fields[13] ?? undefined),
-    ...diskFrom(fields[14] ?? undefined),
-    stateMachine: typeof fields[15] === "string" ? fields[15] : undefined,
-  };
+  return unpackChecked(statusRule, "status of a node", value);
 }
 
-function trafficToArray({ writes, writeMs, reads, readMs }: Traffic): readonly number[] {
-  return [writes, Math.round(writeMs), reads, Math.round(readMs)];
+export function packMembers(members: readonly MemberStatus[]): unknown {
+  return pack(membersRule, members);
 }
 
-function trafficFrom(value: unknown): Traffic | undefined {
-  if (value === undefined) return undefined;
-  const [writes, writeMs, reads, readMs] = arrayFrom(value);
-  return {
-    writes: naturalFrom(writes),
-    writeMs: naturalFrom(writeMs),
-    reads: naturalFrom(reads),
-    readMs: naturalFrom(readMs),
-  };
-}
-
-function diskToArray(disk: DiskUsage, space: SpaceLevel | undefined): readonly unknown[] {
-  return [disk.usedBytes, disk.freeBytes, disk.reserveBytes, disk.roomBytes, space ?? null];
-}
-
-function diskFrom(value: unknown): Pick<RemoteStatus, "disk" | "space"> {
-  const [usedBytes, freeBytes, reserveBytes, roomBytes, space] = arrayFrom(value ?? []);
-  if (typeof roomBytes !== "number") return { disk: undefined, space: undefined };
-  const disk = {
-    usedBytes: naturalFrom(usedBytes),
-    freeBytes: naturalFrom(freeBytes),
-    reserveBytes: naturalFrom(reserveBytes),
-    roomBytes,
-  };
-  return { disk, space: spaceFrom(space) };
-}
-
-function spaceFrom(value: unknown): SpaceLevel | undefined {
-  return SPACE_LEVELS.find((level) => level === value);
-}
-
-/** Converts members to plain data. */
-export function membersToArray(members: readonly MemberStatus[]): readonly unknown[] {
-  return members.map((member) => [
-    member.id,
-    member.storeId,
-    member.address,
-    member.learner,
-    member.entriesBehind ?? null,
-    // The time of a simulated clock can be a fraction.
-    member.lastHeardMs === undefined ? null : Math.round(member.lastHeardMs),
-    member.stalled,
-    member.space ?? null,
-  ]);
-}
-
-/** Checks and converts an array of `membersToArray`. Throws `RAFT_BAD_FRAME` if it is invalid. */
+/** Reverses `packMembers`. Throws `RAFT_BAD_FRAME` if the value is invalid. */
 export function membersFrom(value: unknown): readonly MemberStatus[] {
-  return arrayFrom(value).map(memberFrom);
-}
-
-function memberFrom(value: unknown): MemberStatus {
-  const fields = arrayFrom(value);
-  const [id, storeId, address, learner, entriesBehind, lastHeardMs, stalled, space] = fields;
-  const isValid =
-    typeof id === "string" &&
-    typeof storeId === "string" &&
-    typeof address === "string" &&
-    typeof learner === "boolean";
-  if (!isValid) throw malformed("member");
-  return {
-    id,
-    storeId,
-    address,
-    learner,
-    entriesBehind: optionalNaturalFrom(entriesBehind),
-    lastHeardMs: optionalNaturalFrom(lastHeardMs),
-    stalled: stalled === true,
-    space: spaceFrom(space),
-  };
-}
-
-function optionalNaturalFrom(value: unknown): number | undefined {
-  return value === null ? undefined : naturalFrom(value);
+  return unpackChecked(membersRule, "list of members", value);
 }

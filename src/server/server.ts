@@ -23,7 +23,7 @@ import type { Rules } from "../util/check-options.ts";
 import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
-import { membersToArray, statusToArray } from "../protocol/status.ts";
+import { packMembers, packStatus } from "../protocol/status.ts";
 import { memberRequestFrom } from "../protocol/member-requests.ts";
 import { encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
@@ -316,7 +316,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         return;
       case "status": {
         const status = this.#host.status();
-        const value = statusToArray({ ...status, traffic: trafficOf(this.#shared) });
+        const value = packStatus({ ...status, traffic: trafficOf(this.#shared) });
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
         return;
       }
@@ -369,7 +369,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#onWaiting(id, (error) => controller.abort(error));
     runMemberRequest(this.#host, request, controller.signal).then(
       ({ index, members }) =>
-        this.#answer({ type: "done", id, index, value: membersToArray(members) }),
+        this.#answer({ type: "done", id, index, value: packMembers(members) }),
       (error: RaftError) => this.#fail(id, error),
     );
   }
@@ -509,7 +509,7 @@ interface MemberHost {
   cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
   transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
   ready(options: { signal: AbortSignal }): Promise<void>;
-  status(): RemoteStatus;
+  status(): Omit<RemoteStatus, "traffic">;
 }
 
 /** Resolves with the members after the request. Rejects with the error of the node. A change that has begun goes on after `signal`. */

@@ -7,7 +7,7 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { payloadIn } from "../protocol/session-command.ts";
-import { sessionResultToArray } from "../protocol/session-result.ts";
+import { packSessionResult } from "../protocol/session-result.ts";
 import {
   anyFunction,
   checkOptions,
@@ -118,7 +118,7 @@ export function withClients<Result, Query, Answer>(
     timeline,
     parseQuery: parseQuery ?? ((value: unknown) => value as Query),
     // The result in it was encoded when the session kept it.
-    toPlain: sessionResultToArray,
+    toPlain: packSessionResult,
     answerToPlain: encode,
     canWait:
       canWait &&

@@ -7,9 +7,6 @@
  * question ["identify", magic, version, cluster]                         -->
  * client   ["client", magic, version, cluster or "", process]            -->
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
- *
- * identity: name, node id, cluster uid, address, format version, interval between keep-alive frames in milliseconds,
- *           name of the state machine, random id of this start
  * ```
  *
  * Later versions can add fields to an identity. Members ignore fields that they do not know.
@@ -19,8 +16,10 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import { integer } from "../util/check-options.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
@@ -29,6 +28,29 @@ import { nameIn, wrongCluster } from "./peers.ts";
 import { KEEP_ALIVE_MS } from "./tcp-limits.ts";
 
 const MAGIC = "quorate";
+
+/** A positive integer, sent as a text like all fields of a handshake. */
+const digits = Object.assign(integer(1), { pack: String, unpack: Number });
+
+const IDENTITY = {
+  name: anyText,
+  nodeId: anyText,
+  clusterUid: anyText,
+  address: anyText,
+  formatVersion: digits,
+  /** Interval between keep-alive frames. */
+  keepAliveMs: digits,
+  stateMachine: anyText,
+  /** Random id of this start. */
+  run: anyText,
+};
+
+// The certificate proves only the name. Without this check, a member could act as a store of another member.
+const identityRule = refined(fields(IDENTITY), ({ name, nodeId }) =>
+  name !== "" && nameIn(nodeId) === name && nodeId !== name
+    ? undefined
+    : "nodeId must consist of the name and a store id",
+);
 
 /** Random id of this process, by which a member recognizes the connections of one client. */
 let processId: string | undefined;
@@ -190,37 +212,21 @@ export function welcome(context: TcpContext): Frame {
 }
 
 function fieldsOf({ handler, run }: TcpContext): readonly string[] {
-  const {
-    name,
-    nodeId,
-    clusterUid,
-    address,
-    formatVersion,
-    stateMachine = "",
-  } = handler.introduce();
-  const numbers = [formatVersion, KEEP_ALIVE_MS].map(String);
-  return [name, nodeId, clusterUid, address, ...numbers, stateMachine, run];
+  return pack(identityRule, {
+    ...handler.introduce(),
+    keepAliveMs: KEEP_ALIVE_MS,
+    run,
+  }) as string[];
 }
 
-function introducedBy(fields: readonly string[]): Introduced {
-  const [name = "", nodeId = "", clusterUid, address, version, interval, machine, run = ""] =
-    fields;
-  const formatVersion = Number(version);
-  const keepAliveMs = Number(interval);
-  // The certificate proves only the name. Without this check, a member could act as a store of another member.
-  const isOwnStore = name !== "" && nameIn(nodeId) === name && nodeId !== name;
-  const isComplete = clusterUid !== undefined && address !== undefined;
-  const areNumbers = [formatVersion, keepAliveMs].every((n) => Number.isSafeInteger(n) && n > 0);
-  if (!isOwnStore || !isComplete || !areNumbers) {
-    throw new RaftError("RAFT_BAD_FRAME", "the identity of a member in a handshake is invalid");
-  }
-  const stateMachine = machine === "" ? undefined : machine;
-  const peer = { name, nodeId, clusterUid, address, formatVersion, stateMachine };
+function introducedBy(received: readonly string[]): Introduced {
+  const known = received.slice(0, Object.keys(IDENTITY).length);
+  const { keepAliveMs, run, ...peer } = unpackChecked(identityRule, "identity of a member", known);
   return { type: "peer", peer, keepAliveMs, run };
 }
 
-function message(...fields: readonly string[]): Frame {
-  return frameOf([Buffer.from(JSON.stringify(fields))]);
+function message(...texts: readonly string[]): Frame {
+  return frameOf([Buffer.from(JSON.stringify(texts))]);
 }
 
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true });
@@ -252,9 +258,9 @@ const REFUSAL_CODES = [
 type Answer = Introduced | { readonly type: "refused"; readonly refusal: PeerRefusal };
 
 function parseAnswer(frame: Uint8Array): Answer {
-  const [type, ...fields] = parse(frame);
-  if (type === "welcome") return introducedBy(fields);
-  const [first, reason] = fields;
+  const [type, ...rest] = parse(frame);
+  if (type === "welcome") return introducedBy(rest);
+  const [first, reason] = rest;
   if (type === "refused" && reason !== undefined) {
     const code = REFUSAL_CODES.find((known) => known === first) ?? "RAFT_HANDSHAKE_REFUSED";
     return { type, refusal: { code, reason } };

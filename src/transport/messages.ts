@@ -3,77 +3,126 @@
  * `decodeMessage` returns are valid, and later code relies on that.
  *
  * ```
- * | wire type | group | from | to | term | fields of this type ... | tail        see `message-fields.ts`
+ * | wire type | group | from | to | term | fields of this type ... | tail      the messages of writes and reads
+ * | wire type | group | from | to | length | MessagePack           | tail      the others: see `rareMessage`
  * ```
  *
- * A Founding has no term. The tail holds the entries of an AppendEntries, in the form of `encodeEntries`, or the data of a
- * SnapshotChunk. This is the bulk of a message, and it is neither encoded again nor copied.
+ * The tail holds the entries of an AppendEntries, in the form of `encodeEntries`, or the data of a SnapshotChunk. This is the
+ * bulk of a message, and it is neither encoded again nor copied.
  */
 
-import type { MessageHeader, ReadIndexResponse } from "../core/message.ts";
-import type { Entry, EntryId, Term } from "../core/types.ts";
-import { decodeEntries, encodeEntries } from "../codec/log-entries.ts";
-import { messageOf, RaftError } from "../errors.ts";
-import { MAX_CHUNK_BYTES, SPACE_LEVELS } from "../interfaces/storage.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import {
-  check,
-  readEntryId,
-  readFoundingState,
-  readFlag,
-  readName,
-  readSnapshot,
-  readText,
-  writeEntryId,
-  writeFoundingState,
-  writeSnapshot,
-  writeText,
-} from "./message-fields.ts";
+  configurationRule,
+  decodeEntries,
+  encodeEntries,
+  MAX_ID_LENGTH,
+  memberRule,
+} from "../codec/log-entries.ts";
+import { decode, encode } from "../codec/msgpack.ts";
+import { arrayOf, fields, natural, pack, textOf, unpackChecked, variants } from "../codec/rules.ts";
+import type { Accepted } from "../codec/rules.ts";
+import type { Entry, EntryId, NodeId, SnapshotMeta, Term } from "../core/types.ts";
+import { messageOf, RaftError } from "../errors.ts";
+import { MAX_CHUNK_BYTES, SPACE_LEVELS } from "../interfaces/storage.ts";
 import type { PeerMessage } from "../interfaces/transport.ts";
+import { integer, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 
 /** Version of the message format. Members with different versions cannot communicate, so a handshake must compare it. */
-export const WIRE_VERSION = "8";
+export const WIRE_VERSION = "9";
 
 /** Id of the only Raft group. Messages contain it so that several groups can share a connection in the future. */
 const GROUP = 0;
 
-/** The number of each message type on the wire. Never change or reuse a number. */
+/** The number of each format on the wire. Never change or reuse a number. */
 const WIRE_TYPE = {
-  PreVote: 1,
-  PreVoteResponse: 2,
-  RequestVote: 3,
-  RequestVoteResponse: 4,
+  Rare: 1,
   AppendEntries: 5,
   AppendEntriesSuccess: 6,
   AppendEntriesRefusal: 7,
   Heartbeat: 8,
   HeartbeatResponse: 9,
-  InstallSnapshot: 10,
-  InstallSnapshotResponse: 11,
-  TimeoutNow: 12,
-  SnapshotChunk: 13,
-  SnapshotChunkResponse: 14,
   ReadIndex: 15,
   ReadIndexResponse: 16,
-  Founding: 17,
-  StateRequest: 18,
-  SpaceReport: 30,
 } as const;
 
 /** Enough for all messages without a snapshot, unless the ids of the servers are long. */
 const USUAL_BYTES = 128;
 
+/** Maximum length of an id in a message, in UTF-16 code units. */
+const MAX_TEXT_LENGTH = 1024;
+
+/** Maximum number of members in a list, as in `core/founding.ts`. */
+const MAX_LISTED_MEMBERS = 64;
+
+const text = textOf(0, MAX_TEXT_LENGTH);
+const entryId = fields({ term: natural, index: natural });
+const snapshot = fields({
+  id: text,
+  lastIncluded: entryId,
+  time: natural,
+  configuration: fields({ index: natural, configuration: configurationRule }),
+});
+const foundingRecord = fields({
+  clusterUid: textOf(1, MAX_ID_LENGTH),
+  attempt: integer(1),
+  members: arrayOf(memberRule, MAX_LISTED_MEMBERS),
+});
+
+/** Only a server that has not seen an election yet is in term 0, and all it can send is a refused PreVote. */
+const laterTerm = integer(1);
+
+/** The messages whose speed does not matter. `readRareMessage` adds the checks that compare fields. */
+const rareMessage = variants({
+  PreVote: { term: laterTerm, lastLog: entryId },
+  PreVoteResponse: { term: natural, voteGranted: trueOrFalse },
+  RequestVote: { term: laterTerm, lastLog: entryId, leadershipTransfer: trueOrFalse },
+  RequestVoteResponse: { term: laterTerm, voteGranted: trueOrFalse },
+  TimeoutNow: { term: laterTerm },
+  InstallSnapshot: { term: laterTerm, snapshot },
+  InstallSnapshotResponse: { term: laterTerm, matchIndex: natural },
+  SnapshotChunk: { term: laterTerm, snapshot, chunk: natural, done: trueOrFalse },
+  SnapshotChunkResponse: { term: laterTerm, snapshotId: text, next: natural },
+  StateRequest: { term: laterTerm, minIndex: natural },
+  SpaceReport: {
+    term: laterTerm,
+    level: oneOf(...SPACE_LEVELS),
+    windowBytes: natural,
+    lastApplied: natural,
+    refusesSnapshots: trueOrFalse,
+  },
+  /** The id in the state is that of the sender. */
+  Founding: {
+    state: fields({
+      names: arrayOf(text, MAX_LISTED_MEMBERS),
+      clusterUid: text,
+      record: optional(foundingRecord),
+    }),
+  },
+});
+
 /** Returns the encoded message as parts of one frame. The last part can be large and is not a copy. */
 export function encodeMessage(message: PeerMessage): readonly Uint8Array[] {
-  const fields = new ByteWriter(USUAL_BYTES);
-  fields.integer(wireTypeOf(message));
-  fields.integer(GROUP);
-  writeText(fields, message.from);
-  writeText(fields, message.to);
-  if (message.type !== "Founding") fields.integer(message.term);
-  writeFields(fields, message);
+  const writer = new ByteWriter(USUAL_BYTES);
+  writeMessage(writer, message);
   const tail = tailOf(message);
-  return tail === undefined ? [fields.bytes] : [fields.bytes, tail];
+  return tail === undefined ? [writer.bytes] : [writer.bytes, tail];
+}
+
+/**
+ * Decodes the body of a frame. Throws `RAFT_BAD_FRAME` unless it is exactly one valid message. Entries and snapshot data are
+ * views of `body`, which must not be changed afterwards.
+ */
+export function decodeMessage(body: Uint8Array): PeerMessage {
+  try {
+    const reader = new ByteReader(body);
+    const message = readMessage(reader);
+    check(reader.isAtEnd, "there are bytes after the last field");
+    return message;
+  } catch (cause) {
+    const problem = `invalid peer message: ${messageOf(cause)}`;
+    throw new RaftError("RAFT_BAD_FRAME", problem, { cause });
+  }
 }
 
 /**
@@ -91,201 +140,122 @@ function tailOf(message: PeerMessage): Uint8Array | undefined {
   return encodeEntries(message.entries);
 }
 
+function writeMessage(writer: ByteWriter, message: PeerMessage): void {
+  writer.integer(wireTypeOf(message));
+  writer.integer(GROUP);
+  writeName(writer, message.from);
+  writeName(writer, message.to);
+  switch (message.type) {
+    case "AppendEntries":
+      writer.integer(message.term);
+      writeEntryId(writer, message.prevLog);
+      return writer.integer(message.leaderCommit);
+    case "AppendEntriesResponse":
+      writer.integer(message.term);
+      if (message.success) return writer.integer(message.matchIndex);
+      writer.integer(message.prevLogIndex);
+      return writeEntryId(writer, message.hint);
+    case "Heartbeat":
+      writer.integer(message.term);
+      writer.integer(message.leaderCommit);
+      writer.integer(message.round);
+      return writer.integer(message.time);
+    case "HeartbeatResponse":
+      writer.integer(message.term);
+      writer.integer(message.round);
+      writer.byte(Number(message.busy));
+      return writer.integer(message.lastApplied);
+    case "ReadIndex":
+      writer.integer(message.term);
+      writer.integer(message.request);
+      return writer.byte(Number(message.lease));
+    case "ReadIndexResponse":
+      writer.integer(message.term);
+      writer.integer(message.request);
+      writer.integer(message.index);
+      return writer.integer(message.leaderCommit);
+    default: {
+      // The compiler reports a message that is declared nowhere.
+      const bytes = encode(pack(rareMessage, message satisfies Accepted<typeof rareMessage>));
+      writer.uint32(bytes.length);
+      return writer.bytesOf(bytes);
+    }
+  }
+}
+
 function wireTypeOf(message: PeerMessage): number {
-  if (message.type !== "AppendEntriesResponse") return WIRE_TYPE[message.type];
+  const known: Partial<Record<string, number>> = WIRE_TYPE;
+  if (message.type !== "AppendEntriesResponse") return known[message.type] ?? WIRE_TYPE.Rare;
   return message.success ? WIRE_TYPE.AppendEntriesSuccess : WIRE_TYPE.AppendEntriesRefusal;
 }
 
-function writeFields(fields: ByteWriter, message: PeerMessage): void {
-  switch (message.type) {
-    case "PreVote":
-      return writeEntryId(fields, message.lastLog);
-    case "RequestVote":
-      writeEntryId(fields, message.lastLog);
-      return fields.byte(Number(message.leadershipTransfer));
-    case "PreVoteResponse":
-    case "RequestVoteResponse":
-      return fields.byte(Number(message.voteGranted));
-    case "AppendEntries":
-      writeEntryId(fields, message.prevLog);
-      return fields.integer(message.leaderCommit);
-    case "AppendEntriesResponse":
-      if (message.success) return fields.integer(message.matchIndex);
-      fields.integer(message.prevLogIndex);
-      return writeEntryId(fields, message.hint);
-    case "Heartbeat":
-      fields.integer(message.leaderCommit);
-      fields.integer(message.round);
-      return fields.integer(message.time);
-    case "HeartbeatResponse":
-      fields.integer(message.round);
-      fields.byte(Number(message.busy));
-      return fields.integer(message.lastApplied);
-    case "InstallSnapshot":
-      return writeSnapshot(fields, message.snapshot);
-    case "InstallSnapshotResponse":
-      return fields.integer(message.matchIndex);
-    case "SnapshotChunk":
-      writeSnapshot(fields, message.snapshot);
-      fields.integer(message.chunk);
-      return fields.byte(Number(message.done));
-    case "SnapshotChunkResponse":
-      writeText(fields, message.snapshotId);
-      return fields.integer(message.next);
-    case "StateRequest":
-      return fields.integer(message.minIndex);
-    case "SpaceReport":
-      fields.byte(SPACE_LEVELS.indexOf(message.level));
-      fields.integer(message.windowBytes);
-      fields.integer(message.lastApplied);
-      return fields.byte(Number(message.refusesSnapshots));
-    case "ReadIndex":
-      fields.integer(message.request);
-      return fields.byte(Number(message.lease));
-    case "ReadIndexResponse":
-      fields.integer(message.request);
-      fields.integer(message.index);
-      return fields.integer(message.leaderCommit);
-    case "Founding":
-      return writeFoundingState(fields, message.state);
-    case "TimeoutNow":
-      return undefined;
-    default:
-      return message satisfies never;
-  }
-}
-
-/**
- * Decodes the body of a frame. Throws `RAFT_BAD_FRAME` unless it is exactly one valid message. Entries and snapshot data are
- * views of `body`, which must not be changed afterwards.
- */
-export function decodeMessage(body: Uint8Array): PeerMessage {
-  try {
-    const fields = new ByteReader(body);
-    const message = readMessage(fields);
-    check(fields.isAtEnd, "there are bytes after the last field");
-    return message;
-  } catch (cause) {
-    const problem = `invalid peer message: ${messageOf(cause)}`;
-    throw new RaftError("RAFT_BAD_FRAME", problem, { cause });
-  }
-}
-
-function readMessage(fields: ByteReader): PeerMessage {
-  const wireType = fields.integer();
-  check(fields.integer() === GROUP, "unknown group");
-  const from = readName(fields);
-  const to = readName(fields);
-  if (wireType === WIRE_TYPE.Founding) {
-    return { type: "Founding", from, to, state: readFoundingState(fields, from) };
-  }
-  const term = fields.integer();
-  // Only a server that has not seen an election yet is in term 0, and all it can send is a refused PreVote.
-  check(
-    term > 0 || wireType === WIRE_TYPE.PreVoteResponse,
-    "only a PreVoteResponse can have term 0",
-  );
-  return readFields(wireType, { from, to, term }, fields);
-}
-
-function readFields(
-  wireType: number,
-  { from, to, term }: MessageHeader,
-  fields: ByteReader,
-): PeerMessage {
-  const header = { from, to, term };
+function readMessage(reader: ByteReader): PeerMessage {
+  const wireType = reader.integer();
+  check(reader.integer() === GROUP, "unknown group");
+  const from = readName(reader);
+  const to = readName(reader);
+  if (wireType === WIRE_TYPE.Rare) return readRareMessage(reader, from, to);
+  const term = reader.integer();
+  check(term > 0, "only a PreVoteResponse can have term 0");
   switch (wireType) {
-    case WIRE_TYPE.PreVote:
-      return { type: "PreVote", ...header, lastLog: readEntryId(fields, term) };
-    case WIRE_TYPE.PreVoteResponse: {
-      const voteGranted = readFlag(fields);
-      check(term > 0 || !voteGranted, "a vote cannot be granted in term 0");
-      return { type: "PreVoteResponse", ...header, voteGranted };
-    }
-    case WIRE_TYPE.RequestVote: {
-      const lastLog = readEntryId(fields, term);
-      return { type: "RequestVote", ...header, lastLog, leadershipTransfer: readFlag(fields) };
-    }
-    case WIRE_TYPE.RequestVoteResponse:
-      return { type: "RequestVoteResponse", ...header, voteGranted: readFlag(fields) };
     case WIRE_TYPE.AppendEntries: {
-      const prevLog = readEntryId(fields, term);
-      const leaderCommit = fields.integer();
-      const entries = decodeEntries(fields.bytes());
+      const prevLog = readEntryId(reader, term);
+      const leaderCommit = reader.integer();
+      const entries = decodeEntries(reader.bytes());
       checkEntries(entries, prevLog, term);
       return { type: "AppendEntries", from, to, term, prevLog, leaderCommit, entries };
     }
     case WIRE_TYPE.AppendEntriesSuccess: {
-      const matchIndex = fields.integer();
+      const matchIndex = reader.integer();
       return { type: "AppendEntriesResponse", from, to, term, success: true, matchIndex };
     }
     case WIRE_TYPE.AppendEntriesRefusal: {
-      const prevLogIndex = fields.integer();
-      const hint = readEntryId(fields, term);
-      return { type: "AppendEntriesResponse", ...header, success: false, prevLogIndex, hint };
+      const prevLogIndex = reader.integer();
+      const hint = readEntryId(reader, term);
+      return { type: "AppendEntriesResponse", from, to, term, success: false, prevLogIndex, hint };
     }
     case WIRE_TYPE.Heartbeat: {
-      const leaderCommit = fields.integer();
-      const round = fields.integer();
-      return { type: "Heartbeat", from, to, term, leaderCommit, round, time: fields.integer() };
+      const leaderCommit = reader.integer();
+      const round = reader.integer();
+      return { type: "Heartbeat", from, to, term, leaderCommit, round, time: reader.integer() };
     }
-    case WIRE_TYPE.HeartbeatResponse:
-      return readHeartbeatResponse(header, fields);
-    case WIRE_TYPE.TimeoutNow:
-      return { type: "TimeoutNow", ...header };
-    case WIRE_TYPE.InstallSnapshot:
-      return { type: "InstallSnapshot", ...header, snapshot: readSnapshot(fields, term) };
-    case WIRE_TYPE.InstallSnapshotResponse:
-      return { type: "InstallSnapshotResponse", ...header, matchIndex: fields.integer() };
-    case WIRE_TYPE.ReadIndex:
-      return { type: "ReadIndex", ...header, request: fields.integer(), lease: readFlag(fields) };
-    case WIRE_TYPE.ReadIndexResponse:
-      return { type: "ReadIndexResponse", ...header, ...readIndexes(fields) };
-    case WIRE_TYPE.SnapshotChunk:
-      return readSnapshotChunk(header, fields);
-    case WIRE_TYPE.SnapshotChunkResponse: {
-      const snapshotId = readText(fields);
-      return { type: "SnapshotChunkResponse", ...header, snapshotId, next: fields.integer() };
+    case WIRE_TYPE.HeartbeatResponse: {
+      const round = reader.integer();
+      const busy = readFlag(reader);
+      const lastApplied = reader.integer();
+      return { type: "HeartbeatResponse", from, to, term, round, busy, lastApplied };
     }
-    case WIRE_TYPE.StateRequest:
-      return { type: "StateRequest", ...header, minIndex: fields.integer() };
-    case WIRE_TYPE.SpaceReport:
-      return readSpaceReport(header, fields);
+    case WIRE_TYPE.ReadIndex: {
+      const request = reader.integer();
+      return { type: "ReadIndex", from, to, term, request, lease: readFlag(reader) };
+    }
+    case WIRE_TYPE.ReadIndexResponse: {
+      const request = reader.integer();
+      const index = reader.integer();
+      const leaderCommit = reader.integer();
+      return { type: "ReadIndexResponse", from, to, term, request, index, leaderCommit };
+    }
     default:
       throw new TypeError(`unknown message type ${wireType}`);
   }
 }
 
-function readHeartbeatResponse({ from, to, term }: MessageHeader, fields: ByteReader): PeerMessage {
-  const round = fields.integer();
-  const busy = readFlag(fields);
-  return { type: "HeartbeatResponse", from, to, term, round, busy, lastApplied: fields.integer() };
-}
-
-function readSnapshotChunk(header: MessageHeader, fields: ByteReader): PeerMessage {
-  const snapshot = readSnapshot(fields, header.term);
-  const chunk = fields.integer();
-  const done = readFlag(fields);
-  const data = fields.bytes();
+function readRareMessage(reader: ByteReader, from: NodeId, to: NodeId): PeerMessage {
+  const packed = decode(reader.bytes(reader.uint32()));
+  const message = { ...unpackChecked(rareMessage, "message", packed), from, to };
+  if ("lastLog" in message) checkEntryId(message.lastLog, message.term);
+  if ("snapshot" in message) checkSnapshot(message.snapshot, message.term);
+  if ("voteGranted" in message)
+    check(message.term > 0 || !message.voteGranted, "a vote cannot be granted in term 0");
+  if (message.type === "Founding") {
+    const { names, record, clusterUid } = message.state;
+    check(record?.members.length !== 0, "a founding record must have members");
+    return { ...message, state: { id: from, names, record, clusterUid } };
+  }
+  if (message.type !== "SnapshotChunk") return message;
+  const data = reader.bytes();
   check(data.length <= MAX_CHUNK_BYTES, `the maximum for a chunk is ${MAX_CHUNK_BYTES} bytes`);
-  return { type: "SnapshotChunk", ...header, snapshot, chunk, done, data };
-}
-
-function readSpaceReport(header: MessageHeader, fields: ByteReader): PeerMessage {
-  const level = SPACE_LEVELS[fields.byte()];
-  check(level !== undefined, "unknown level of space");
-  const windowBytes = fields.integer();
-  const lastApplied = fields.integer();
-  const refusesSnapshots = readFlag(fields);
-  return { type: "SpaceReport", ...header, level, windowBytes, lastApplied, refusesSnapshots };
-}
-
-function readIndexes(
-  fields: ByteReader,
-): Pick<ReadIndexResponse, "request" | "index" | "leaderCommit"> {
-  const request = fields.integer();
-  const index = fields.integer();
-  return { request, index, leaderCommit: fields.integer() };
+  return { ...message, data };
 }
 
 /**
@@ -302,4 +272,53 @@ function checkEntries(entries: readonly Entry[], prevLog: EntryId, leaderTerm: T
     );
     previous = entry;
   }
+}
+
+function checkSnapshot({ id, lastIncluded, configuration }: SnapshotMeta, maxTerm: Term): void {
+  checkEntryId(lastIncluded, maxTerm);
+  check((id === "") === (lastIncluded.index === 0), "only the empty snapshot has no id");
+  check(
+    configuration.index <= lastIncluded.index,
+    "the configuration of a snapshot must not be newer than the snapshot",
+  );
+}
+
+function checkEntryId({ term, index }: EntryId, maxTerm: Term): void {
+  check((term === 0) === (index === 0), "only index 0 has term 0");
+  check(term <= maxTerm, "the term of an entry exceeds that of the message");
+}
+
+function check(condition: boolean, problem: string): asserts condition {
+  if (!condition) throw new TypeError(problem);
+}
+
+function writeEntryId(writer: ByteWriter, { term, index }: EntryId): void {
+  writer.integer(term);
+  writer.integer(index);
+}
+
+function readEntryId(reader: ByteReader, maxTerm: Term): EntryId {
+  const id = { term: reader.integer(), index: reader.integer() };
+  checkEntryId(id, maxTerm);
+  return id;
+}
+
+function readFlag(reader: ByteReader): boolean {
+  const value = reader.byte();
+  check(value === 0 || value === 1, "a flag must be 0 or 1");
+  return value === 1;
+}
+
+function writeName(writer: ByteWriter, name: string): void {
+  const length = Buffer.byteLength(name);
+  writer.uint32(length);
+  writer.text(name, length);
+}
+
+/** Reads the id of a server. */
+function readName(reader: ByteReader): string {
+  const name = reader.text(reader.uint32());
+  check(name !== "", "the id of a server must not be empty");
+  check(name.length <= MAX_TEXT_LENGTH, "the id of a server is too long");
+  return name;
 }

@@ -89,6 +89,8 @@ async function answering(
     id: "n1",
     address: "n1:7000",
     clusterUid: "uid",
+    stateMachine: "quorate/kv",
+    traffic: { writes: 0, writeMs: 0, reads: 0, readMs: 0 },
     role: "leader",
     currentTerm: 1,
     leaderHint: { id: "n1", address: "n1:7000" },
@@ -120,7 +122,12 @@ async function answering(
     { clusterId: "quorate", ...identity, clock: systemClock, random: () => 0.5, logger },
     {
       onMessage: () => undefined,
-      introduce: () => ({ ...identity, clusterUid: "uid", formatVersion: 1 }),
+      introduce: () => ({
+        ...identity,
+        clusterUid: "uid",
+        formatVersion: 1,
+        stateMachine: "quorate/kv",
+      }),
       admitPeer: () => undefined,
       onRefused: () => undefined,
       onClient: (connection) => kvStore().onClient(host, connection),

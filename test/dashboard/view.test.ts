@@ -22,6 +22,8 @@ function statusOf(id: string, changes: Partial<RemoteStatus> = {}): RemoteStatus
     id,
     address: `${id}:1`,
     clusterUid: "uid",
+    stateMachine: "quorate/kv",
+    traffic: { writes: 0, writeMs: 0, reads: 0, readMs: 0 },
     role: "follower",
     currentTerm: 1,
     leaderHint: undefined,

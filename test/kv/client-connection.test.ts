@@ -59,7 +59,7 @@ async function openConnection(clock: VirtualClock): Promise<{
   const link: ClientLink = {
     connect: async (_address, handler) => {
       handlers.push(handler);
-      receive({ type: "cluster", clusterUid: "uid", addresses: [] });
+      receive({ type: "cluster", clusterUid: "uid", addresses: [], stateMachine: "quorate/kv" });
       return { remote: "n1:1", bufferedBytes: 0, send: () => undefined, close: () => undefined };
     },
     close: () => Promise.resolve(),

@@ -5,7 +5,7 @@ import type { LoggedConfiguration } from "../../src/core/types.ts";
 import type { PeerIdentity } from "../../src/interfaces/transport.ts";
 import { refusalOf } from "../../src/node/members/members.ts";
 
-const SELF = { name: "a", nodeId: "a/1", address: "a:1" };
+const SELF = { name: "a", nodeId: "a/1", address: "a:1", stateMachine: "counter" };
 
 /** A configuration of cluster `u` in which each letter is a voter. */
 function at(index: number, letters: string): LoggedConfiguration {
@@ -23,6 +23,7 @@ function peer(changes: Partial<PeerIdentity> = {}): PeerIdentity {
     clusterUid: "u",
     address: "b:1",
     formatVersion: 1,
+    stateMachine: "counter",
     ...changes,
   };
 }

@@ -8,6 +8,7 @@ import { Members } from "../../src/node/members/members.ts";
 
 const ELECTION_TIMEOUT_MS = 500;
 const SELF = { id: "n9/1", address: "n9:1", formatVersion: 1 };
+const PEER = { clusterUid: "x", formatVersion: 1, stateMachine: "counter" };
 
 function configurationAt(index: LogIndex, ...names: readonly string[]): LoggedConfiguration {
   const voters = names.map((name) => ({ id: `${name}/1`, address: `${name}:old` }));
@@ -43,7 +44,7 @@ test("a new member is a peer as soon as it is in the log, and a removed one for 
 
 test("rule 93, F5: the addresses in a snapshot come after those that a peer has announced and those in the options", () => {
   const members = new Members(SELF, new Map([["n2", "n2:new"]]), ELECTION_TIMEOUT_MS);
-  const peer = { name: "n3", nodeId: "n3/1", clusterUid: "x", address: "n3:new", formatVersion: 1 };
+  const peer = { name: "n3", nodeId: "n3/1", address: "n3:new", ...PEER };
   const logged = configurationAt(1, "n2", "n3");
   members.announce(peer, logged.configuration);
   members.onTurn(stateOf([logged], 1, 0));
@@ -59,7 +60,7 @@ test("rule 93, F5: the addresses in a snapshot come after those that a peer has 
 test("rule 93: an announced address is the newest unless the log has changed it since and the member is silent", () => {
   const members = new Members(SELF, new Map([["n1", "n1:oldest"]]), ELECTION_TIMEOUT_MS);
   const { configuration } = configurationAt(1, "n1", "n2");
-  const peer = { name: "n1", nodeId: "n1/1", clusterUid: "x", address: "n1:new", formatVersion: 1 };
+  const peer = { name: "n1", nodeId: "n1/1", address: "n1:new", ...PEER };
   members.announce(peer, configuration);
   const moved = { id: "n1/1", address: "n1:other" };
   const changed = { ...configuration, voters: [moved] };
@@ -80,7 +81,7 @@ test("rule 93: an announced address is the newest unless the log has changed it 
 test("rule 93: an old connection that is still open does not bring the old address back", () => {
   const members = new Members(SELF, new Map(), ELECTION_TIMEOUT_MS);
   const { configuration } = configurationAt(1, "n1");
-  const before = { name: "n1", nodeId: "n1/1", clusterUid: "x", address: "n1:1", formatVersion: 1 };
+  const before = { name: "n1", nodeId: "n1/1", address: "n1:1", ...PEER };
   const after = { ...before, address: "n1:2" };
   expect(members.announce(before, configuration)).toBe(true);
   expect(members.announce(after, configuration)).toBe(true);

@@ -7,8 +7,10 @@ import {
   encodeResponses,
   MAX_ADDRESSES,
   MAX_CLIENT_FRAME_BYTES,
+  PROTOCOL_VERSION,
 } from "../../src/protocol/responses.ts";
-import { statusFrom } from "../../src/protocol/status.ts";
+import { packStatus, statusFrom } from "../../src/protocol/status.ts";
+import type { RemoteStatus } from "../../src/protocol/status.ts";
 import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
 
 const id = fc.integer({ min: 0, max: 2 ** 40 });
@@ -37,9 +39,46 @@ const response: fc.Arbitrary<ClientResponse | ClusterInfo> = fc.oneof(
   fc.record({
     type: fc.constant("cluster" as const),
     clusterUid: fc.string(),
+    stateMachine: fc.string(),
     addresses: fc.array(fc.string(), { maxLength: MAX_ADDRESSES }),
   }),
 );
+
+const FAILED = { type: "failed", id: 1, code: "RAFT_NOT_LEADER", message: "text" };
+const CLUSTER: ClusterInfo = {
+  type: "cluster",
+  clusterUid: "uid",
+  addresses: ["n1:1"],
+  stateMachine: "counter",
+};
+const MEMBER = {
+  id: "n1",
+  storeId: "6f2a91c0",
+  address: "n1:1",
+  learner: false,
+  entriesBehind: 0,
+  lastHeardMs: undefined,
+  stalled: false,
+};
+const STATUS: RemoteStatus = {
+  id: "n1",
+  address: "n1:1",
+  clusterUid: "uid",
+  stateMachine: "counter",
+  role: "leader",
+  currentTerm: 1,
+  leaderHint: { id: "n1", address: "n1:1" },
+  commitIndex: 5,
+  lastApplied: 4,
+  firstIndex: 1,
+  lastIndex: 6,
+  snapshotIndex: 0,
+  members: [MEMBER],
+  waitingFor: undefined,
+  traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
+  disk: { usedBytes: 3e12, freeBytes: 4e12, reserveBytes: 5, roomBytes: -6 },
+  space: "full",
+};
 
 test("responses are decoded to the same values in the same order, even from several frames", () => {
   fc.assert(
@@ -85,6 +124,7 @@ test("decoding random bytes as responses throws RAFT_BAD_FRAME", () => {
 
 test("a frame of responses is rejected if its version, size, number of items or content is invalid", () => {
   const valid = [0, 1, 1, null];
+  expect(decodeResponses(frameOf([FAILED, CLUSTER]))).toHaveLength(2);
   expect(decodeResponses(frameOf([valid]))).toEqual([
     { type: "done", id: 1, index: 1, value: null },
   ]);
@@ -93,12 +133,17 @@ test("a frame of responses is rejected if its version, size, number of items or 
     [0, 1, -1, 0],
     [0, -1, 1, 0],
     [0, 0.5, 1, 0],
-    [1, 1, "RAFT_NOT_LEADER", "text", "maybe", null],
-    [1, 1, "RAFT_NOT_LEADER", "text", "rejected", ["n1", ""]],
-    [1, 1, 7, "text", "rejected", null],
-    [2, 1, []],
-    [2, "uid", [1]],
-    [2, "uid", Array.from({ length: MAX_ADDRESSES + 1 }, () => "a:1")],
+    [1, 1, [[1]]],
+    { ...FAILED, outcome: "maybe" },
+    { ...FAILED, leader: { id: "n1", address: "" } },
+    { ...FAILED, code: 7 },
+    { ...CLUSTER, clusterUid: 1 },
+    { ...CLUSTER, stateMachine: undefined },
+    { ...CLUSTER, addresses: [1] },
+    { ...CLUSTER, addresses: Array.from({ length: MAX_ADDRESSES + 1 }, () => "a:1") },
+    { type: "waiting", ids: [-1] },
+    { type: "other" },
+    null,
     [3, 1, 1, 1],
   ]) {
     expectRefusal(() => decodeResponses(frameOf([wrong])));
@@ -117,36 +162,48 @@ test("a frame of responses is rejected if its version, size, number of items or 
 });
 
 test("an error with an unknown code is decoded as RAFT_INTERNAL with its outcome", () => {
-  const frame = encode([9, [[1, 5, "RAFT_FROM_TOMORROW", "text", "unknown", null]]]);
+  const frame = frameOf([{ ...FAILED, id: 5, code: "RAFT_FROM_TOMORROW", outcome: "unknown" }]);
   expect(decodeResponses(frame)).toMatchObject([
     { id: 5, error: { code: "RAFT_INTERNAL", outcome: "unknown" } },
   ]);
 });
 
 test("a client ignores additional fields of a newer member", () => {
-  expect(decodeResponses(frameOf([[2, "uid", ["n1:1"], "counter", "new"]]))).toEqual([
-    { type: "cluster", clusterUid: "uid", addresses: ["n1:1"], stateMachine: "counter" },
-  ]);
-  const member = ["n1", "6f2a91c0", "n1:1", false, 0, null];
-  const status = ["n1", "n1:1", "leader", null, [member], 1, 5, 5, 1, 5, 0, null, "uid", null];
-  const disk = [3e12, 4e12, 5, -6, "full"];
-  const newer = [...status, [...disk, "new"], null, "new"];
-  newer[4] = [[...member, "new"]];
-  expect(statusFrom(newer)).toEqual(statusFrom([...status, disk]));
-  expect(statusFrom(newer).disk).toEqual({
-    usedBytes: 3e12,
-    freeBytes: 4e12,
-    reserveBytes: 5,
-    roomBytes: -6,
-  });
-  expect(statusFrom(status).disk).toBeUndefined();
+  expect(decodeResponses(frameOf([{ ...CLUSTER, added: 1 }]))).toMatchObject([CLUSTER]);
+  const members = [{ ...MEMBER, space: "new level", added: 1 }];
+  expect(statusFrom({ ...STATUS, members, disk: { ...STATUS.disk, added: 1 }, added: 1 })).toEqual(
+    STATUS,
+  );
+});
+
+test("a status is sent with whole milliseconds, and without the other fields of the node", () => {
+  const status = { ...STATUS, traffic: { ...STATUS.traffic, writeMs: 2.4 }, votedFor: "n1" };
+  expect(packStatus(status)).toEqual(STATUS);
+});
+
+test.each(
+  [
+    null,
+    [],
+    { ...STATUS, role: "king" },
+    { ...STATUS, traffic: undefined },
+    { ...STATUS, commitIndex: -1 },
+    { ...STATUS, members: [{ ...MEMBER, learner: 0 }] },
+  ].map((value) => ({ value })),
+)("the invalid status number %# is rejected", ({ value }) => {
+  expectRefusal(() => statusFrom(value));
+});
+
+test("the error for an invalid response does not repeat a large value", () => {
+  const frame = frameOf([{ ...FAILED, id: "x".repeat(100_000) }]);
+  expect(() => decodeResponses(frame)).toThrow(/^malformed response: .{1,300}$/);
 });
 
 test("the addresses of at most 32 members are sent to a client", () => {
   const addresses = Array.from({ length: 100 }, (_, n) => `n${n}:1`);
-  const frames = [...encodeResponses([{ type: "cluster", clusterUid: "uid", addresses }])];
+  const frames = [...encodeResponses([{ ...CLUSTER, addresses }])];
   expect(frames.flatMap(decodeResponses)).toEqual([
-    { type: "cluster", clusterUid: "uid", addresses: addresses.slice(0, 32) },
+    { ...CLUSTER, addresses: addresses.slice(0, 32) },
   ]);
 });
 
@@ -155,7 +212,7 @@ function done(number: number, bytes: number): ClientResponse {
 }
 
 function frameOf(...fields: readonly unknown[]): Uint8Array {
-  return encode([9, ...fields]);
+  return encode([PROTOCOL_VERSION, ...fields]);
 }
 
 function expectRefusal(action: () => unknown): void {

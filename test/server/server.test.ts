@@ -44,7 +44,7 @@ class World {
   readonly handler: ConnectionHandler;
   readonly listeners: (() => void)[] = [];
   readonly changes: unknown[] = [];
-  status: RemoteStatus = statusWith("n1:1");
+  status = statusWith("n1:1");
   /** Carries out changes of the members. */
   change = (change: unknown, _signal: AbortSignal): Promise<MembersChanged> => {
     this.changes.push(change);
@@ -93,7 +93,7 @@ class World {
   }
 }
 
-function statusWith(...addresses: readonly string[]): RemoteStatus {
+function statusWith(...addresses: readonly string[]): Omit<RemoteStatus, "traffic"> {
   const members = addresses.map((address) => ({
     id: address.split(":")[0] ?? "",
     storeId: "6f2a91c0",
@@ -107,6 +107,7 @@ function statusWith(...addresses: readonly string[]): RemoteStatus {
     id: "n1",
     address: "n1:1",
     clusterUid: "uid",
+    stateMachine: "counter",
     role: "leader",
     currentTerm: 1,
     leaderHint: { id: "n1", address: "n1:1" },
@@ -381,7 +382,12 @@ describe("members", () => {
   test("a client learns the cluster and its addresses before it sends anything, and whenever the members change", async () => {
     const world = new World();
     await world.clock.settle();
-    const first = { type: "cluster", clusterUid: "uid", addresses: ["n1:1"] };
+    const first = {
+      type: "cluster",
+      clusterUid: "uid",
+      addresses: ["n1:1"],
+      stateMachine: "counter",
+    };
     expect(world.connection.sent.flatMap(decodeResponses)).toEqual([first]);
 
     world.status = statusWith("n2:1", "n3:1");
@@ -407,8 +413,11 @@ describe("members", () => {
 
   test("a change of the members is answered with its log index and the new members", async () => {
     const world = new World();
-    world.receive(membersRequest(1, 0, { remove: ["n2"] }, false), membersRequest(2, 1));
-    const value = [["n1", "6f2a91c0", "n1:1", false, 3, 12, false, null]];
+    world.receive(
+      membersRequest(1, "change", { remove: ["n2"] }, false),
+      membersRequest(2, "cancel"),
+    );
+    const value = world.status.members;
     expect(await world.responses()).toMatchObject([
       { type: "done", id: 1, index: 7, value },
       { type: "done", id: 2, index: 7, value },
@@ -425,7 +434,7 @@ describe("members", () => {
         signal.addEventListener("abort", () => reject(new RaftError("RAFT_ABORTED", "aborted")));
       });
     };
-    world.receive(membersRequest(1, 0, {}, false), membersRequest(2, 0, {}, false));
+    world.receive(membersRequest(1, "change", {}, false), membersRequest(2, "change", {}, false));
     world.receive({ type: "cancel", id: 3, query: [1] });
     await world.clock.settle();
     expect(signals.filter(({ aborted }) => aborted)).toEqual([signals[0]]);
@@ -438,17 +447,25 @@ describe("members", () => {
 
   test("without a target, the leadership is not transferred again if another member leads already", async () => {
     const world = new World();
-    world.receive(membersRequest(1, 2, null, "n9"), membersRequest(2, 2, null, "n1"));
+    world.receive(
+      membersRequest(1, "transfer", undefined, "n9"),
+      membersRequest(2, "transfer", undefined, "n1"),
+    );
     expect(await world.responses()).toMatchObject([{ type: "done" }, { type: "done" }]);
     expect(world.changes).toEqual([{ target: undefined }]);
   });
 
-  test.each([[[]], [[9]], [[0, {}]], [[1, 1]], [[2, 3, "n1"]], [[2, null]], [["a"]]])(
-    "the invalid request %j closes the connection",
-    (query) => {
-      const world = new World();
-      world.receive({ type: "members", id: 1, query });
-      expect(world.connection.closed).toBe(true);
-    },
-  );
+  test.each([
+    [[]],
+    [[9]],
+    [["change", {}]],
+    [["cancel", 1]],
+    [["transfer", 3, "n1"]],
+    [["transfer", "n2"]],
+    [["a"]],
+  ])("the invalid request %j closes the connection", (query) => {
+    const world = new World();
+    world.receive({ type: "members", id: 1, query });
+    expect(world.connection.closed).toBe(true);
+  });
 });

@@ -134,7 +134,7 @@ export class TestNode {
   /** The identity that the node sends to others. */
   get identity(): PeerIdentity {
     const { name, id: nodeId, address } = this;
-    return { name, nodeId, clusterUid: "uid", address, formatVersion: 1 };
+    return { name, nodeId, clusterUid: "uid", address, formatVersion: 1, stateMachine: "counter" };
   }
 
   get address(): string {

@@ -33,7 +33,14 @@ class World {
         onMessage: (message) => {
           if (message.type === "Heartbeat") this.rounds.push(message.round);
         },
-        introduce: () => ({ name, nodeId, clusterUid: "uid", address: name, formatVersion: 1 }),
+        introduce: () => ({
+          name,
+          nodeId,
+          clusterUid: "uid",
+          address: name,
+          formatVersion: 1,
+          stateMachine: "counter",
+        }),
         admitPeer: () => undefined,
         onRefused: () => undefined,
         onClient: () => ({

@@ -150,6 +150,15 @@ const message: fc.Arbitrary<PeerMessage> = fc.oneof(
     data: fc.uint8Array({ maxLength: 100 }),
   }),
   fc.record({ type: of("SnapshotChunkResponse"), ...header, snapshotId: text, next: integer }),
+  fc.record({ type: of("StateRequest"), ...header, minIndex: integer }),
+  fc.record({
+    type: of("SpaceReport"),
+    ...header,
+    level: fc.constantFrom("ok", "low", "full", "exhausted"),
+    windowBytes: integer,
+    lastApplied: integer,
+    refusesSnapshots: fc.boolean(),
+  }),
 );
 
 function bytesIn(hex: string): Buffer {
@@ -301,6 +310,17 @@ describe("invalid messages", () => {
       "a round of 2^60",
       { type: "HeartbeatResponse", ...base, round: 2 ** 60, busy: false, lastApplied: 0 },
     ],
+    [
+      "term 0 in a heartbeat",
+      { type: "Heartbeat", ...base, term: 0, leaderCommit: 0, round: 1, time: 1 },
+    ],
+    ["a fraction as an index", { type: "StateRequest", ...base, minIndex: 0.5 }],
+    ["a number as a vote", { type: "RequestVoteResponse", ...base, voteGranted: 1 as never }],
+    ["a snapshot of a later term", { type: "InstallSnapshot", ...base, term: 1, snapshot: meta }],
+    [
+      "a snapshot id of more than 1024 characters",
+      { type: "SnapshotChunkResponse", ...base, snapshotId: long, next: 0 },
+    ],
     ["an empty sender", { type: "TimeoutNow", ...base, from: "" }],
     ["a server id of more than 1024 characters", { type: "TimeoutNow", ...base, to: long }],
     ["term 0 at index 1", { type: "PreVote", ...base, lastLog: { term: 0, index: 1 } }],
@@ -398,10 +418,10 @@ describe("invalid messages", () => {
   test.each([[0], [1], [2], [255]])(
     "a flag with the value %d is refused unless it is 0 or 1",
     (flag) => {
-      const body = bodyOf({ type: "RequestVoteResponse", ...base, voteGranted: true });
+      const body = bodyOf({ type: "ReadIndex", ...base, request: 1, lease: true });
       body[body.length - 1] = flag;
-      const granted = { type: "RequestVoteResponse", ...base, voteGranted: flag === 1 };
-      expect(attempt(body)).toEqual(flag < 2 ? granted : "RAFT_BAD_FRAME");
+      const read = { type: "ReadIndex", ...base, request: 1, lease: flag === 1 };
+      expect(attempt(body)).toEqual(flag < 2 ? read : "RAFT_BAD_FRAME");
     },
   );
 });

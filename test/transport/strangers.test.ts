@@ -127,7 +127,7 @@ test.each([
   n2.join(n1);
   await n1.admissions.until(() => n1.admissions.items.length === 2);
   const poseAs = (name: string, store: number): ReturnType<typeof greet> => {
-    const identity = [name, `${name}/s${store}`, "uid", "x:1", "1", "1000"];
+    const identity = [name, `${name}/s${store}`, "uid", "x:1", "1", "1000", "counter", "run"];
     return greet(n1, "peer", "n1", ...identity);
   };
 

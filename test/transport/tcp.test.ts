@@ -90,8 +90,15 @@ function framed(...parts: Uint8Array[]): Buffer {
 }
 
 const NO_MEMBERS = { clusterUid: "", voters: [], votersOutgoing: [], learners: [] };
-const IDENTITY = ["n9", "n9/a", "uid", "n9:1", "1", "1000"];
-const PEER = { name: "n9", nodeId: "n9/a", clusterUid: "uid", address: "n9:1", formatVersion: 1 };
+const IDENTITY = ["n9", "n9/a", "uid", "n9:1", "1", "1000", "counter", "run"];
+const PEER = {
+  name: "n9",
+  nodeId: "n9/a",
+  clusterUid: "uid",
+  address: "n9:1",
+  formatVersion: 1,
+  stateMachine: "counter",
+};
 const HELLO = ["peer", "quorate", WIRE_VERSION, "cluster", "n1", ...IDENTITY];
 const WELCOME = ["welcome", ...IDENTITY];
 
@@ -178,9 +185,10 @@ describe("refused handshakes", () => {
     ["an empty name", ["", "/a", ...IDENTITY.slice(2)]],
     ["no address", IDENTITY.slice(0, 3)],
     ["no format version", IDENTITY.slice(0, 4)],
-    ["an invalid format version", [...IDENTITY.slice(0, 4), "0"]],
+    ["an invalid format version", IDENTITY.with(4, "0")],
     ["no keep-alive interval", IDENTITY.slice(0, 5)],
-    ["an invalid keep-alive interval", [...IDENTITY.slice(0, 5), "often"]],
+    ["an invalid keep-alive interval", IDENTITY.with(5, "often")],
+    ["no state machine", IDENTITY.slice(0, 6)],
   ])("a peer that introduces itself with %s is disconnected", async (_name, identity) => {
     const node = await TestNode.start("n1");
     const socket = RawSocket.dial(node);

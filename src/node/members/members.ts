@@ -281,7 +281,7 @@ export function introductionOf(
 /** Returns the reason why two members cannot belong to one cluster, if they have different state machines. */
 export function otherStateMachine(
   self: Pick<PeerIdentity, "name" | "address" | "stateMachine">,
-  { name, address, stateMachine = self.stateMachine }: PeerIdentity,
+  { name, address, stateMachine }: PeerIdentity,
 ): PeerRefusal | undefined {
   if (stateMachine === self.stateMachine) return undefined;
   const reason =

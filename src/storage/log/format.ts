@@ -30,7 +30,7 @@ import type {
 /** The header has a page of its own, so that no later write touches it. */
 export const HEADER_BYTES = 4096;
 /** Must change whenever bytes on a disk get another meaning, also those of commands and snapshots of the key-value store. */
-const VERSION = 11;
+const VERSION = 12;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);

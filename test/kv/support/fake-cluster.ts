@@ -3,6 +3,7 @@
  * and a script decides what happens to each command, so that a client meets any situation in any order.
  */
 
+import { UNNAMED } from "../../../src/interfaces/state-machine.ts";
 import type { ClientHost } from "../../../src/server/server.ts";
 import type { RemoteStatus } from "../../../src/protocol/status.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
@@ -260,7 +261,7 @@ export class FakeCluster implements ClientLink {
       : { id: this.leader, address: this.advertised(this.leader) };
   }
 
-  #status(node: string): RemoteStatus {
+  #status(node: string): Omit<RemoteStatus, "traffic"> {
     const isStray = this.strays.has(node);
     const members = (isStray ? [node] : (this.outdated.get(node) ?? this.members)).map((id) => {
       const progress = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
@@ -278,6 +279,7 @@ export class FakeCluster implements ClientLink {
       firstIndex: 1,
       snapshotIndex: 0,
       members,
+      stateMachine: this.store.stateMachine.name ?? UNNAMED,
       clusterUid: isStray ? `stray ${node}` : this.uid,
       waitingFor: this.leader === node ? this.waitingFor : undefined,
     };

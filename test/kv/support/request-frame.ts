@@ -1,5 +1,6 @@
 /** Encodes frames of requests independently of the client's code, including frames that no client would send. */
 
+import { PROTOCOL_VERSION } from "../../../src/protocol/responses.ts";
 import type { ClientRequest } from "../../../src/protocol/requests.ts";
 import { encode } from "../../../src/codec/msgpack.ts";
 
@@ -30,7 +31,10 @@ export function requestFrame(requests: readonly ClientRequest[]): Uint8Array {
 
 export function rawFrame(
   requests: readonly RawRequest[],
-  { version = 9, count = requests.length }: { version?: number; count?: number } = {},
+  {
+    version = PROTOCOL_VERSION,
+    count = requests.length,
+  }: { version?: number; count?: number } = {},
 ): Uint8Array {
   const head = Buffer.alloc(5);
   head.writeUInt8(version);

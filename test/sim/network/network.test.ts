@@ -95,7 +95,7 @@ function contextOf(slot: number, store: string): TransportContext {
 
 function handler(received: number[], context: TransportContext): TransportHandler {
   return {
-    introduce: () => ({ ...context, clusterUid: "x", formatVersion: 1 }),
+    introduce: () => ({ ...context, clusterUid: "x", formatVersion: 1, stateMachine: "counter" }),
     onMessage: (message) => {
       if (message.type === "Heartbeat") received.push(message.round);
     },
