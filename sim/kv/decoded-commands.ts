@@ -3,8 +3,8 @@
 import type { LogIndex } from "../../src/core/types.ts";
 import { decodeCommand } from "../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { decodeSessionCommand } from "../../src/protocol/session-command.ts";
-import type { SessionCommand } from "../../src/protocol/session-command.ts";
+import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
+import type { SessionCommand } from "../../src/protocol/sessions.ts";
 import type { GoldenLog } from "../safety/ghost.ts";
 
 export interface Reading {

@@ -6,7 +6,7 @@
 import type { Entry, LogIndex } from "../../src/core/types.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { roughSizeOf } from "../../src/protocol/responses.ts";
-import type { NumberedCommand } from "../../src/protocol/session-command.ts";
+import type { NumberedCommand } from "../../src/protocol/sessions.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 

@@ -40,8 +40,8 @@ import type {
 import { bodyBytes } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import { SessionManager } from "./session.ts";
-import { sessionResultFrom } from "../protocol/session-result.ts";
-import type { RefusalReason } from "../protocol/session-result.ts";
+import { sessionResultFrom } from "../protocol/sessions.ts";
+import type { RefusalReason } from "../protocol/sessions.ts";
 import { Scope } from "../util/scope.ts";
 
 /**

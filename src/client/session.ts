@@ -5,7 +5,7 @@
 
 import type { LogIndex } from "../core/types.ts";
 import { randomBits } from "../util/random.ts";
-import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/session-command.ts";
+import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/sessions.ts";
 
 /** A write, as its session sees it. */
 interface SessionWrite {

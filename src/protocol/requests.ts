@@ -12,10 +12,10 @@
  * MessagePack.
  */
 
-import { decode } from "../codec/msgpack.ts";
+import { decode, encode } from "../codec/msgpack.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
-import { sessionCommandBytes, writeSessionCommand } from "./session-command.ts";
-import type { SessionCommand } from "./session-command.ts";
+import { sessionCommandBytes, writeSessionCommand } from "./sessions.ts";
+import type { SessionCommand } from "./sessions.ts";
 import {
   badFrame,
   MAX_CLIENT_FRAME_BYTES,
@@ -23,6 +23,9 @@ import {
   PROTOCOL_VERSION,
   TARGET_FRAME_BYTES,
 } from "./responses.ts";
+import { anyText, pack, unpackChecked, variants } from "../codec/rules.ts";
+import type { Accepted } from "../codec/rules.ts";
+import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 
 /** The kinds of queries. A lease read is like a read, but the lease of the leader is enough. */
 export type ReadType = "read" | "lease-read" | "local-read";
@@ -40,7 +43,7 @@ type RequestOf<Command, Query> =
   | { readonly type: "cancel"; readonly query: Query }
   /** Describe the node for a bug report, as JSON. */
   | { readonly type: "diagnose" }
-  /** Change the members or the leader, as `member-requests.ts` describes. */
+  /** Change the members or the leader, as `MemberRequest` describes. */
   | { readonly type: "members"; readonly query: Query }
   /** Return this part of a backup. Part 0 describes the backup and begins a new one. */
   | { readonly type: "backup"; readonly part: number };
@@ -121,6 +124,34 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
   }
   if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
   return requests;
+}
+
+/**
+ * Requests of clients to change the members of the cluster or its leader, or to wait for a member. They can take long, so they wait
+ * like queries do.
+ */
+const memberRequestRule = variants({
+  /**
+   * The node checks the change, so it can be any value. `repeated`: an earlier attempt may have started the change. If it was
+   * cancelled since, it is not started again.
+   */
+  change: { change: anything, repeated: trueOrFalse },
+  cancel: {},
+  /** Waits until the member has caught up. */
+  ready: {},
+  /** Without a `target`, any member but `from` may lead afterwards. So a repeated request changes the leader only once. */
+  transfer: { target: optional(anyText), from: anyText },
+});
+
+export type MemberRequest = Accepted<typeof memberRequestRule>;
+
+export function encodeMemberRequest(request: MemberRequest): Uint8Array {
+  return encode(pack(memberRequestRule, request));
+}
+
+/** Checks and converts a decoded request. Throws `RAFT_BAD_FRAME` if it is invalid. */
+export function memberRequestFrom(value: unknown): MemberRequest {
+  return unpackChecked(memberRequestRule, "request to change members", value);
 }
 
 function frameOf(

@@ -24,15 +24,13 @@ import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { packMembers, packStatus } from "../protocol/status.ts";
-import { memberRequestFrom } from "../protocol/member-requests.ts";
+import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
 import { encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
-import { decodeRequests } from "../protocol/requests.ts";
-import type { ClientRequest, ReadType } from "../protocol/requests.ts";
+import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
 import type { Timeline } from "./timeline.ts";
 import type { RemoteStatus, Traffic } from "../protocol/status.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
-import type { MemberRequest } from "../protocol/member-requests.ts";
 
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {

@@ -12,7 +12,7 @@ import { arrayFrom, decode, detached, encode, malformed, naturalFrom } from "../
 import type { LogIndex } from "../core/types.ts";
 import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { roughSizeOf } from "../protocol/responses.ts";
-import type { AppliedResult, Refused } from "../protocol/session-result.ts";
+import type { AppliedResult, Refused } from "../protocol/sessions.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import type { Queued } from "../util/linked-queue.ts";
 import { Ring } from "../util/ring.ts";

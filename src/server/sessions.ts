@@ -29,14 +29,15 @@ import {
   decodeSessionCommand,
   DEFAULT_RESULTS_PER_SESSION,
   encodeSessionCommand,
-} from "../protocol/session-command.ts";
-import type { NumberedCommand, SessionReference } from "../protocol/session-command.ts";
+} from "../protocol/sessions.ts";
 import type {
+  NumberedCommand,
   Refused,
   SessionClosed,
   SessionOpened,
+  SessionReference,
   SessionResult,
-} from "../protocol/session-result.ts";
+} from "../protocol/sessions.ts";
 import { loadWhenOpen } from "../tables/load-when-open.ts";
 import { memoryTables } from "../tables/memory.ts";
 import { splitSnapshots } from "../tables/records.ts";

@@ -6,8 +6,7 @@ import { stateMachineMethods } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
-import { payloadIn } from "../protocol/session-command.ts";
-import { packSessionResult } from "../protocol/session-result.ts";
+import { packSessionResult, payloadIn } from "../protocol/sessions.ts";
 import {
   anyFunction,
   checkOptions,

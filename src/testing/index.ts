@@ -1,8 +1,8 @@
 /** Exports of `quorate/testing`: conformance suites for your own storage, transport or state machine. */
 
 export type { ConformanceCase } from "./conformance.ts";
-export { durableStateConformance } from "./durable-state-conformance.ts";
-export type { DurableStateFixture, StatePlace } from "./durable-state-conformance.ts";
+export { durableStateConformance } from "./state-machine-conformance.ts";
+export type { DurableStateFixture, StatePlace } from "./state-machine-conformance.ts";
 export { stateMachineConformance } from "./state-machine-conformance.ts";
 export type { StateMachineFixture } from "./state-machine-conformance.ts";
 export { storageConformance } from "./storage-conformance.ts";

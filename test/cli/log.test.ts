@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import type { CallOptions, ClientOptions } from "../../src/client/options.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { withClients } from "../../src/server/with-clients.ts";
 import type { WithClientsOptions } from "../../src/server/with-clients.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
@@ -22,9 +22,11 @@ import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import { levelTables } from "../../src/tables/level.ts";
 import { memoryTables } from "../../src/tables/memory.ts";
-import { durableStateConformance } from "../../src/testing/durable-state-conformance.ts";
-import type { DurableStateFixture } from "../../src/testing/durable-state-conformance.ts";
-import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
+import {
+  durableStateConformance,
+  stateMachineConformance,
+} from "../../src/testing/state-machine-conformance.ts";
+import type { DurableStateFixture } from "../../src/testing/state-machine-conformance.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { failure, outcome } from "../kv/support/client.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";

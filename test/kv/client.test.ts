@@ -2,7 +2,7 @@ import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
 import { RaftError, rejection } from "../../src/errors.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
 import { FakeCluster } from "./support/fake-cluster.ts";

@@ -1,7 +1,7 @@
 /** Tests of the replicated format version: members of two builds in one cluster. Build 2 supports the format versions 1 and 2. */
 
 import { expect, test } from "vitest";
-import { decodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
 import type { RaftError } from "../../src/errors.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
 import type { Tables } from "../../src/interfaces/tables.ts";

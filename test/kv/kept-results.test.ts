@@ -3,12 +3,12 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { KvMachine } from "../../src/kv/machine/machine.ts";
 import { withSessions } from "../../src/server/sessions.ts";
 import type { LoggedResult } from "../../src/server/sessions.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { SessionResult } from "../../src/protocol/session-result.ts";
+import type { SessionResult } from "../../src/protocol/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 
 const KIB = 1024;

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { MAX_CLIENT_FRAME_BYTES } from "../../src/protocol/responses.ts";
 import { decodeRequests, encodeRequests } from "../../src/protocol/requests.ts";
 import type { ClientRequest, RequestBody } from "../../src/protocol/requests.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { isRaftError } from "../../src/errors.ts";
 import { encode } from "../../src/codec/msgpack.ts";
 import { range } from "../kv/support/histories.ts";

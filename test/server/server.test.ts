@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftError } from "../../src/errors.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { serveClient } from "../../src/server/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../src/server/server.ts";
 import { MAX_WAITING, decodeResponses } from "../../src/protocol/responses.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
-import type { SessionResult } from "../../src/protocol/session-result.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
+import type { SessionResult } from "../../src/protocol/sessions.ts";
 import { withSessions } from "../../src/server/sessions.ts";
 import type { LoggedResult, SessionOptions } from "../../src/server/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";

@@ -4,16 +4,18 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { durableTables } from "../../src/tables/durable.ts";
 import { levelTables } from "../../src/tables/level.ts";
-import { durableStateConformance } from "../../src/testing/durable-state-conformance.ts";
-import type { DurableStateFixture } from "../../src/testing/durable-state-conformance.ts";
-import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
+import {
+  durableStateConformance,
+  stateMachineConformance,
+} from "../../src/testing/state-machine-conformance.ts";
+import type { DurableStateFixture } from "../../src/testing/state-machine-conformance.ts";
 import { command, range, sample } from "../kv/support/histories.ts";
 import { DurableJournal } from "../support/durable-journal.ts";
 import type { StateDisk } from "../support/durable-journal.ts";

@@ -3,7 +3,7 @@
 import { getEventListeners } from "node:events";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import { KvClient } from "../../../src/kv/client/client.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";

@@ -1,7 +1,7 @@
 /** Tests of a state that the client reads in several pages while it changes. */
 
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";

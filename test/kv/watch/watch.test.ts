@@ -1,7 +1,7 @@
 /** Tests of `client.watch` at a cluster whose members share one state machine. */
 
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import { RaftError } from "../../../src/errors.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvOperation } from "../../../src/kv/protocol/keys.ts";

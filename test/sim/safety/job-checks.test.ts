@@ -11,7 +11,7 @@ import { QueueLimits } from "../../../sim/kv/queue-limits.ts";
 import { problemOf } from "../../../sim/kv/schedule-checks.ts";
 import { counterOf, orderOf } from "../../../sim/kv/worker-program.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
-import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";

@@ -16,7 +16,7 @@ import { Raft } from "../../../src/core/raft.ts";
 import type { RaftState } from "../../../src/core/state.ts";
 import type { Configuration, ConfigurationEntry, Entry } from "../../../src/core/types.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import type { Change } from "../../../src/storage/log/format.ts";
 import { encodeEntries } from "../../../src/codec/log-entries.ts";
 import { kvStore } from "../../../src/kv/store.ts";
