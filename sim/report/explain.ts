@@ -7,7 +7,6 @@ import { runSchedule } from "../kv/run.ts";
 import { join } from "node:path";
 import { toJsonLines } from "../history/history-file.ts";
 import { historyOf } from "../kv/to-history.ts";
-import { regressionName, regressionTest, REGRESSIONS_FOLDER } from "./regression.ts";
 import { reportHtml } from "./report.ts";
 import type { RunName } from "./report.ts";
 import { runProfile } from "../profiles/run.ts";
@@ -19,10 +18,13 @@ import type { Outcome } from "../cluster/outcome.ts";
 import { storyOf } from "./story.ts";
 import type { TraceEvent, Violation } from "../engine/trace.ts";
 
+/** `npm test` runs all schedules in this folder. */
+export const REGRESSIONS_FOLDER = "test/sim/regressions";
+
 export interface ExplainOptions {
   /** Maximum time for shrinking, in real seconds. */
   readonly seconds: number;
-  /** Folder for the shrunk schedule, its report and its regression test. Created if it does not exist. */
+  /** Folder for the shrunk schedule and its report. Created if it does not exist. */
   readonly folder: string;
   readonly onProgress: (text: string) => void;
 }
@@ -42,13 +44,17 @@ export async function explain(
     onSmaller: (smaller, runs) => onProgress(`shrinking: ${sizeOf(smaller)}, ${runs} runs `),
   });
   const { outcome, events } = await recorded(shrunk.schedule);
-  const path = join(folder, regressionName(schedule, violation));
+  const path = join(folder, `${violation.property.toLowerCase()}-seed-${schedule.seed}`);
   const command = `npm run sim -- --schedule ${shellWord(`${path}.json`)}`;
   // Shrinking may have changed the seed of the schedule. The report shows the original one.
   const run = { name: `seed ${schedule.seed}, shrunk`, command };
+  // `violated` is only for readers. It replaces that of a schedule that was read from a file.
+  const kept = {
+    ...shrunk.schedule,
+    violated: `${shrunk.violation.property}: ${shrunk.violation.text}`,
+  };
   const problem =
-    writeOutput(`${path}.json`, `${JSON.stringify(shrunk.schedule, undefined, 2)}\n`) ??
-    writeOutput(`${path}.test.ts`, regressionTest(shrunk.schedule, shrunk.violation)) ??
+    writeOutput(`${path}.json`, `${JSON.stringify(kept, undefined, 2)}\n`) ??
     writeOutput(`${path}.html`, reportHtml(outcome, events, run));
   const tookS = ((performance.now() - begin) / 1000).toFixed(1);
   return [
@@ -59,7 +65,7 @@ export async function explain(
     ...(problem === undefined ? [] : [`  ${problem}`]),
     `  replay:     ${command}   (hash ${outcome.hash})`,
     `  report:     ${path}.html`,
-    `  keep test:  mv ${shellWord(`${path}.test.ts`)} ${REGRESSIONS_FOLDER}/`,
+    `  keep test:  mv ${shellWord(`${path}.json`)} ${REGRESSIONS_FOLDER}/`,
     "",
   ].join("\n");
 }

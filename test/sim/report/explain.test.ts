@@ -5,10 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { explain } from "../../../sim/report/explain.ts";
+import { scheduleIn } from "../../../sim/schedule/schedule-file.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { commandOf } from "../../../sim/seed-run.ts";
 
-test("explain writes a report, a schedule and a test, named after the original seed", async () => {
+test("explain writes a report and a schedule with the violation, named after the original seed", async () => {
   const folder = await mkdtemp(join(tmpdir(), "quorate explain-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const schedule = generate(6, { profile: "calm", nodes: 3, durationMs: 300 });
@@ -20,17 +21,17 @@ test("explain writes a report, a schedule and a test, named after the original s
   });
 
   const files = (await readdir(folder)).toSorted();
-  expect(files.map((file) => file.slice(file.indexOf(".")))).toEqual([
-    ".html",
-    ".json",
-    ".test.ts",
-  ]);
+  expect(files.map((file) => file.slice(file.indexOf(".")))).toEqual([".html", ".json"]);
+  expect(scheduleIn(join(folder, "s7-seed-6.json"))).toMatchObject({
+    nodes: 3,
+    violated: "S7: a lie",
+  });
   const page = await readFile(join(folder, files[0] ?? ""), "utf8");
   expect(page).toContain("<h1>quorate simulation: seed 6, shrunk, profile calm, 3 nodes</h1>");
   expect(story).toContain("seed 6, shrunk in");
   // The printed commands must also work if the name of the folder contains spaces.
   expect(story).toContain(`--schedule '${join(folder, "s7-seed-6.json")}'   (hash`);
-  expect(story).toContain(`mv '${join(folder, "s7-seed-6.test.ts")}' test/sim/regressions/`);
+  expect(story).toContain(`mv '${join(folder, "s7-seed-6.json")}' test/sim/regressions/`);
 });
 
 test.each([

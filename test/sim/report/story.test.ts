@@ -5,7 +5,6 @@ import { describe, expect, test } from "vitest";
 import { causalPast } from "../../../sim/engine/causal-past.ts";
 import { faultText } from "../../../sim/report/fault-words.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
-import { regressionName, regressionTest } from "../../../sim/report/regression.ts";
 import type { Schedule } from "../../../sim/schedule/schedule.ts";
 import type { Action } from "../../../sim/schedule/action.ts";
 import { storyOf } from "../../../sim/report/story.ts";
@@ -191,15 +190,4 @@ test("every generated fault has a description", () => {
     }
   }
   expect(texts.size).toBeGreaterThan(20);
-});
-
-describe("regressionTest", () => {
-  test("a regression test contains the whole schedule and is named after the violation", () => {
-    const violation = brokenAt(3, "it says */ and\nmore", 1);
-    const text = regressionTest(SMALL, violation);
-    const json = /const schedule = (.*?) as Schedule;/s.exec(text)?.[1] ?? "";
-    expect(JSON.parse(json)).toEqual(JSON.parse(JSON.stringify(SMALL)));
-    expect(text.split("\n")[0]).toBe("/** Once violated S7: it says * / and more */");
-    expect(regressionName(SMALL, violation)).toBe("s7-seed-1");
-  });
 });

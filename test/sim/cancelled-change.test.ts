@@ -4,10 +4,10 @@
  */
 
 import { expect, test } from "vitest";
-import type { TraceEvent } from "../../../sim/engine/trace.ts";
-import { runSchedule } from "../../../sim/kv/run.ts";
-import { generate } from "../../../sim/schedule/generate.ts";
-import type { Schedule } from "../../../sim/schedule/schedule.ts";
+import type { TraceEvent } from "../../sim/engine/trace.ts";
+import { runSchedule } from "../../sim/kv/run.ts";
+import { generate } from "../../sim/schedule/generate.ts";
+import type { Schedule } from "../../sim/schedule/schedule.ts";
 
 const schedule: Schedule = {
   ...generate(100, { profile: "calm", nodes: 4, durationMs: 8000 }),

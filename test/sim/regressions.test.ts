@@ -1,0 +1,13 @@
+/** Runs the schedules in `regressions/`. Each of them once ended in the violation that its field `violated` describes. */
+
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { runProfile } from "../../sim/profiles/run.ts";
+import { REGRESSIONS_FOLDER } from "../../sim/report/explain.ts";
+import { scheduleIn } from "../../sim/schedule/schedule-file.ts";
+
+test.each(readdirSync(REGRESSIONS_FOLDER))("the schedule %s violates no property", async (name) => {
+  const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name)));
+  expect(violation).toBeUndefined();
+});
