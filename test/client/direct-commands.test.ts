@@ -12,7 +12,7 @@ import type { NodeOptions } from "../../src/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { failure, outcome } from "../kv/support/client.ts";
-import { ManualClock } from "../kv/support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 /** Adds the first byte of each command, and returns what `resultOf` makes of the total. */
 class Sum<Result> implements StateMachine<Result, undefined, number> {

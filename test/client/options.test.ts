@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { ClientOptions } from "../../src/client/options.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";
-import { ManualClock } from "../kv/support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 function connectWith(changes: object): { client: KvClient; cluster: FakeCluster } {
   const clock = new ManualClock();

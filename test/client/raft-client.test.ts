@@ -30,7 +30,7 @@ import type { DurableStateFixture } from "../../src/testing/state-machine-confor
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { failure, outcome } from "../kv/support/client.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";
-import { ManualClock } from "../kv/support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { numberCodec, TestDisk } from "../tables/support.ts";
 
 class Counter implements StateMachine<number, unknown, number> {

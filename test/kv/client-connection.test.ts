@@ -6,13 +6,13 @@ import { encodeResponses } from "../../src/protocol/responses.ts";
 import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
 import type { RaftError } from "../../src/errors.ts";
 import type { ClientLink, ConnectionHandler } from "../../src/interfaces/transport.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { Scope } from "../../src/util/scope.ts";
 
 const ATTEMPT_TIMEOUT_MS = 100;
 
 test("an attempt to connect is aborted if it makes no progress for attemptTimeoutMs", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const handlers: ConnectionHandler[] = [];
   const link: ClientLink = {
     connect: (_address, handler, signal) => {
@@ -47,7 +47,7 @@ test("an attempt to connect is aborted if it makes no progress for attemptTimeou
 });
 
 /** Opens a connection to a node that the test plays. */
-async function openConnection(clock: VirtualClock): Promise<{
+async function openConnection(clock: ManualClock): Promise<{
   readonly connection: ClientConnection<string>;
   readonly answers: readonly ClientResponse[];
   readonly lost: readonly RaftError[];
@@ -79,7 +79,7 @@ async function openConnection(clock: VirtualClock): Promise<{
 }
 
 test("an answer counts if it has arrived in time, although the client was too busy to read it", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const { connection, answers, lost, receive } = await openConnection(clock);
 
   connection.send([{ owner: "call", body: { type: "status" } }]);
@@ -97,7 +97,7 @@ test("an answer counts if it has arrived in time, although the client was too bu
 });
 
 test("a request of 8 MiB has 8 more seconds, because it may be on its way for that long", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const { connection, lost } = await openConnection(clock);
   const payload = new Uint8Array(8 * 1024 * 1024);
   const place = { sessionKey: 1n, sessionId: 1, sequence: 1, lowestOutstanding: 1 };
@@ -112,7 +112,7 @@ test("a request of 8 MiB has 8 more seconds, because it may be on its way for th
 });
 
 test("a connection stays open while parts of a large answer arrive", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const { connection, lost } = await openConnection(clock);
 
   connection.send([{ owner: "call", body: { type: "status" } }]);

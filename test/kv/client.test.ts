@@ -7,7 +7,7 @@ import { KvClient } from "../../src/kv/client/client.ts";
 import { failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
 import { FakeCluster } from "./support/fake-cluster.ts";
 import { seededRandom } from "../support/random.ts";
-import { ManualClock } from "./support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { ProcessClock } from "./support/process-clock.ts";
 import type { ClientLink } from "../../src/interfaces/transport.ts";
 

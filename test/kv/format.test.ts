@@ -19,7 +19,7 @@ import { durableTables } from "../../src/tables/durable.ts";
 import { memoryTables } from "../../src/tables/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { seededRandom } from "../support/random.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { TestDisk } from "../tables/support.ts";
 
 const IDS = ["n1", "n2", "n3"];
@@ -33,7 +33,7 @@ type StartOptions = Partial<Pick<NodeOptions, "snapshot" | "join" | "address" | 
 
 /** A cluster of stores. Each member runs a build of its own. */
 class Builds {
-  readonly clock = new VirtualClock();
+  readonly clock = new ManualClock();
   /** Names of the members that receive no entries and no snapshots. */
   readonly starved = new Set<string>();
   readonly network = new MemoryNetwork({

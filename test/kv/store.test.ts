@@ -6,7 +6,7 @@ import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
-import { ManualClock } from "./support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 const IDS = ["n1", "n2", "n3"];
 

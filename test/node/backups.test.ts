@@ -7,7 +7,7 @@ import { serveClient } from "../../src/server/server.ts";
 import type { CapturedState } from "../../src/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
-import { ManualClock } from "../kv/support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 /** A little more than three chunks. */
 const BALLAST = 400_000;

@@ -9,12 +9,12 @@ import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 type Options = NodeOptions<number, undefined, readonly string[]>;
 
 function withOptions(changes: Partial<Options>): () => unknown {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const network = new MemoryNetwork({ clock });
   const options: Options = {
     id: "n1",

@@ -10,12 +10,12 @@ import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { bytes, failureOf, watch, Wire } from "./support/outcome.ts";
 
 /** Starts a cluster of one member with any state machine. */
 async function startSingleMember<Query, Answer>(
-  clock: VirtualClock,
+  clock: ManualClock,
   machine: StateMachine<unknown, Query, Answer>,
   limits = {},
 ): Promise<RaftNode<unknown, Query, Answer>> {
@@ -243,7 +243,7 @@ test("an aborted read rejects at once, and other reads are answered", async () =
 });
 
 test("an error in a query rejects only that read", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const node = await startSingleMember<string, string>(clock, {
     ...UNUSED_METHODS,
     query(query) {
@@ -271,7 +271,7 @@ test("an error in a query rejects only that read", async () => {
 test.each(["throws", "rejects"])(
   "a member stops if a query %s because the state is damaged, so that clients ask another member",
   async (how) => {
-    const clock = new VirtualClock();
+    const clock = new ManualClock();
     const damage = new RaftError("RAFT_CORRUPT", "a record has a wrong checksum");
     const node = await startSingleMember<string, string>(clock, {
       ...UNUSED_METHODS,
@@ -289,7 +289,7 @@ test.each(["throws", "rejects"])(
 );
 
 test("promises of another realm are awaited in query and apply", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   // These promises are not instances of the global `Promise`.
   const Foreign = runInNewContext("Promise") as PromiseConstructor;
   const node = await startSingleMember<string, string>(clock, {
@@ -304,7 +304,7 @@ test("promises of another realm are awaited in query and apply", async () => {
 });
 
 test("stop does not wait for a query that never ends, and rejects its read", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const node = await startSingleMember<undefined, string>(clock, {
     ...UNUSED_METHODS,
     query: () => new Promise<string>(() => undefined),
@@ -357,7 +357,7 @@ test("a local read after a restart waits until the snapshot is restored", async 
 });
 
 test("rule 70: reads above the maximum number are rejected, both linearizable and local", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const answers: ((answer: string) => void)[] = [];
   const node = await startSingleMember<undefined, string>(
     clock,
@@ -384,7 +384,7 @@ test("rule 70: reads above the maximum number are rejected, both linearizable an
 });
 
 test("queries that wait for a change take no places of other reads", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const topics = new Topics();
   const node = await startSingleMember<string, string>(
     clock,

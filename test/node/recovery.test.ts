@@ -13,7 +13,7 @@ import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { seededRandom } from "../support/random.ts";
@@ -362,7 +362,7 @@ describe("a new cluster", () => {
       random: seededRandom(1),
     });
 
-    const clock = new VirtualClock();
+    const clock = new ManualClock();
     const starting = RaftNode.start({
       ...kvStore({ clock }),
       id: "n1",

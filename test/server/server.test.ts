@@ -14,7 +14,7 @@ import { requestFrame } from "../kv/support/request-frame.ts";
 import type { CompletionHandler } from "../../src/interfaces/results.ts";
 import type { ConnectionHandler } from "../../src/interfaces/transport.ts";
 import { FakeConnection } from "../kv/support/fake-cluster.ts";
-import { ManualClock } from "../kv/support/manual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 const MIB = 2 ** 20;
 

@@ -10,7 +10,7 @@ import type { DeliveryPolicy } from "../../src/transport/memory.ts";
 import { Journal } from "./journal.ts";
 import { seededRandom } from "./random.ts";
 import { SlowFolder } from "./slow-folder.ts";
-import { VirtualClock } from "./virtual-clock.ts";
+import { ManualClock } from "./manual-clock.ts";
 
 /** Small, so that segments are soon full, and are removed or reused. */
 const SEGMENT_BYTES = 8192;
@@ -24,7 +24,7 @@ export interface ClusterOptions {
   readonly policy?: DeliveryPolicy;
   /** Options for all members, or a function that returns those of one member. */
   readonly node?: JournalOptions | ((id: string) => JournalOptions);
-  readonly machine?: (id: string, clock: VirtualClock) => Journal;
+  readonly machine?: (id: string, clock: ManualClock) => Journal;
   /** Returns how long a write or a read takes. By default they take no time. */
   readonly diskMs?: (random: () => number) => number;
   /** Wraps the storage of a member. */
@@ -43,7 +43,7 @@ export interface Server {
 }
 
 export class Cluster {
-  readonly clock = new VirtualClock();
+  readonly clock = new ManualClock();
   readonly random: () => number;
   readonly network: MemoryNetwork;
   readonly servers = new Map<string, Server>();

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished, vi } from "vitest";
 import { systemClock } from "../../src/interfaces/clock.ts";
-import { ManualClock } from "../transport/manual-clock.ts";
+import { ManualTimers } from "./manual-clock.ts";
 
 export interface StrangerOptions {
   /** The start of a request, which each connection sends and never completes. */
@@ -19,8 +19,8 @@ export interface Strangers {
 }
 
 /** Lets the timers of `systemClock` run only when the test advances the returned clock. */
-export function manualSystemTimers(): ManualClock {
-  const clock = new ManualClock();
+export function manualSystemTimers(): ManualTimers {
+  const clock = new ManualTimers();
   const spy = vi.spyOn(systemClock, "setTimer").mockImplementation(clock.setTimer.bind(clock));
   onTestFinished(() => spy.mockRestore());
   return clock;

@@ -8,7 +8,7 @@ import { WaitingRoom } from "../../src/util/ports.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 function newRoom(size: number): (host: string) => Socket {
-  const room = new WaitingRoom({ clock: new ManualClock(), size, timeoutMs: 1000 });
+  const room = new WaitingRoom({ clock: new ManualTimers(), size, timeoutMs: 1000 });
   let remotePort = 0;
   return (remoteAddress) => {
     remotePort += 1;

@@ -4,12 +4,12 @@ import { MemoryNetwork } from "../../src/transport/memory.ts";
 import type { MemoryNetworkOptions, MemoryTransport } from "../../src/transport/memory.ts";
 import type { Connection, TransportHandler } from "../../src/interfaces/transport.ts";
 import { heartbeat } from "../../src/testing/transport-world.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 
 const PEERS = ["n1", "n2"].map((name) => ({ name, addresses: [name] }));
 
 class World {
-  readonly clock = new ManualClock();
+  readonly clock = new ManualTimers();
   readonly network: MemoryNetwork;
   readonly rounds: number[] = [];
   readonly server: string[] = [];
@@ -81,7 +81,7 @@ test("the policy of a memory network can lose, delay, reorder and duplicate mess
   await world.settle();
   expect(world.rounds).toEqual([4]);
   for (let passed = 0; passed < 3; passed += 1) {
-    world.clock.advance(10);
+    world.clock.advanceSync(10);
     await world.settle();
   }
   expect(world.rounds).toEqual([4, 3, 2, 3]);

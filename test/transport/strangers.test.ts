@@ -12,7 +12,7 @@ import { connectionLimits } from "../../src/util/ports.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "../../src/transport/tcp-limits.ts";
 import { strangers } from "../support/strangers.ts";
 import { certificate, closeAll, deliver, Events, nextTick, TestNode } from "./fixtures.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 
 afterEach(closeAll);
 
@@ -46,19 +46,19 @@ describe.each([
   { mode: "without TLS", tlsOf: () => undefined, start: Uint8Array.of(0, 0, 1) },
   { mode: "with TLS", tlsOf: certificate, start: Uint8Array.of(22, 3, 1) },
 ])("strangers $mode", ({ tlsOf, start }) => {
-  const startNode = (name: string, clock = new ManualClock()): Promise<TestNode> => {
+  const startNode = (name: string, clock = new ManualTimers()): Promise<TestNode> => {
     const tls = tlsOf(name);
     return TestNode.start(name, tls === undefined ? { clock } : { clock, tls });
   };
 
   test("silent and slow connections are closed when the time for the handshake is over", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const node = await startNode("n1", clock);
     const silent = await strangers(node.port, 3);
     const slow = await strangers(node.port, 3, { says: start });
     await echo(node.address, tlsOf("client"));
 
-    clock.advance(HANDSHAKE_TIMEOUT_MS);
+    clock.advanceSync(HANDSHAKE_TIMEOUT_MS);
 
     await Promise.all([silent.closed(3), slow.closed(3)]);
     expect(node.logger.warnings.items).toEqual([
@@ -84,7 +84,7 @@ describe.each([
 });
 
 test("a TLS handshake on a slow network outlasts any number of silent strangers", async () => {
-  const node = await TestNode.start("n1", { clock: new ManualClock(), tls: certificate("n1") });
+  const node = await TestNode.start("n1", { clock: new ManualTimers(), tls: certificate("n1") });
   const answered = new Events<() => void>();
   const proxy = createServer((client) => {
     const member = connect(node.port, "127.0.0.1").on("error", () => undefined);
@@ -103,7 +103,7 @@ test("a TLS handshake on a slow network outlasts any number of silent strangers"
 });
 
 test("strangers that send ever new nonsense cannot flood the log", async () => {
-  const clock = new ManualClock();
+  const clock = new ManualTimers();
   const node = await TestNode.start("n1", { clock });
   const sendNonsense = async (byte: number): Promise<void> =>
     (await strangers(node.port, 1, { says: Buffer.alloc(8, byte) })).closed(1);
@@ -111,7 +111,7 @@ test("strangers that send ever new nonsense cannot flood the log", async () => {
   for (let byte = 1; byte <= 50; byte += 1) await sendNonsense(byte);
   expect(node.logger.warnings.items).toHaveLength(20);
 
-  clock.advance(60_000);
+  clock.advanceSync(60_000);
   await sendNonsense(99);
   expect(node.logger.warnings.items).toHaveLength(21);
 });
@@ -120,7 +120,7 @@ test.each([
   ["other names", (count: number) => `x${count}`],
   ["the name of that member", () => "n2"],
 ])("strangers that pose as members with %s do not displace a member", async (_, nameOf) => {
-  const clock = new ManualClock();
+  const clock = new ManualTimers();
   const [n1, n2] = [await TestNode.start("n1", { clock }), await TestNode.start("n2", { clock })];
   n1.join(n2);
   await deliver(n1, n2, 1);
@@ -145,7 +145,7 @@ test.each([
 
 describe("a member without room for more clients", () => {
   test("a process that holds all places gives one to another process, and cannot take it back", async () => {
-    const node = await TestNode.start("n1", { clock: new ManualClock(), maxClients: 3 });
+    const node = await TestNode.start("n1", { clock: new ManualTimers(), maxClients: 3 });
     for (let count = 0; count < 3; count += 1) await greet(node, "client", "greedy");
 
     await echo(node.address);
@@ -156,7 +156,7 @@ describe("a member without room for more clients", () => {
   });
 
   test("an idle client gives its place to a new one, but a client that waits for an answer does not", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const node = await TestNode.start("n1", { clock, maxClients: 2 });
     const requests = new Events<Uint8Array>();
     node.serve = () => ({ onFrame: (frame) => requests.add(frame), onClose: () => undefined });
@@ -167,7 +167,7 @@ describe("a member without room for more clients", () => {
     const closed = once(idle.socket, "close");
     expect((await greet(node, "client", "c")).answer).toContain("no room for more clients");
 
-    clock.advance(2000);
+    clock.advanceSync(2000);
 
     expect((await greet(node, "client", "c")).answer).toContain("welcome");
     await closed;

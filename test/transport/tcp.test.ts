@@ -25,7 +25,7 @@ import {
   sendUntil,
   TestNode,
 } from "./fixtures.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 import dns from "node:dns";
 
 const cleanups: (() => void)[] = [];
@@ -234,14 +234,14 @@ describe("refused handshakes", () => {
   });
 
   test("a repeated refusal is logged only once by each of the two members", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const [n1, n2] = [await TestNode.start("n1", { clock }), await TestNode.start("n2")];
     n2.admit = () => ({ code: "RAFT_REMOVED", reason: "gone" });
     n1.join(n2);
     await n1.refusals.until();
     for (let attempt = 2; attempt <= 4; attempt += 1) {
       await retryScheduled(clock);
-      clock.advance(2000);
+      clock.advanceSync(2000);
       await n2.admissions.until(() => n2.admissions.items.length === attempt);
     }
     await retryScheduled(clock);
@@ -254,7 +254,7 @@ describe("refused handshakes", () => {
 });
 
 /** Resolves when the only pending timer is the one for the next attempt to connect. */
-async function retryScheduled(clock: ManualClock): Promise<void> {
+async function retryScheduled(clock: ManualTimers): Promise<void> {
   while (clock.timers !== 1 || (clock.next ?? Infinity) > MAX_DELAY_MS) {
     await nextTick();
   }
@@ -374,7 +374,7 @@ test("a peer message on a client connection is not delivered as one", async () =
 
 /** Starts a node, and a peer that has sent it a message. */
 async function watchedPeer() {
-  const clock = new ManualClock();
+  const clock = new ManualTimers();
   const node = await TestNode.start("n1", { clock });
   const peer = await join(node);
   peer.sendMessage(heartbeat("n9/a", "n1/a"));
@@ -384,30 +384,30 @@ async function watchedPeer() {
 
 describe("half-open connections", () => {
   test("a connection is closed if its handshake takes too long, even if data keeps arriving", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const node = await TestNode.start("n1", { clock });
     const [silent, slow] = [RawSocket.dial(node), RawSocket.dial(node)];
     slow.write(framed(Buffer.from(JSON.stringify(HELLO))).subarray(0, 20));
     while (clock.timers < 2) await nextTick();
-    clock.advance(HANDSHAKE_TIMEOUT_MS - 1);
+    clock.advanceSync(HANDSHAKE_TIMEOUT_MS - 1);
     slow.write(Buffer.from("x"));
-    clock.advance(1);
+    clock.advanceSync(1);
     await Promise.all([silent.closed, slow.closed]);
     expect(clock.timers).toBe(0);
   });
 
   test("a member that does not answer the handshake in time is dialled again", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const dialled = new Events<RawSocket>();
     const address = await listenAsN9((socket) => dialled.add(socket));
     const node = await TestNode.start("n1", { clock });
     node.join({ name: "n9", address });
     const first = await dialled.until();
     await first.frames.until();
-    clock.advance(HANDSHAKE_TIMEOUT_MS);
+    clock.advanceSync(HANDSHAKE_TIMEOUT_MS);
     await first.closed;
     await retryScheduled(clock);
-    clock.advance(clock.next ?? 0);
+    clock.advanceSync(clock.next ?? 0);
     await dialled.until((socket) => socket !== first);
     expect(node.logger.warnings.items[0]).toContain("no handshake");
   });
@@ -415,16 +415,16 @@ describe("half-open connections", () => {
   test("a peer connection is closed after three intervals without data, and stays open otherwise", async () => {
     const { clock, node, peer } = await watchedPeer();
     for (let round = 0; round < 10; round += 1) {
-      clock.advance(KEEP_ALIVE_MS);
+      clock.advanceSync(KEEP_ALIVE_MS);
       peer.write(framed(Buffer.from([0xc0])));
       peer.sendMessage(heartbeat("n9/a", "n1/a", round + 10));
       await node.received.until((m) => m.type === "Heartbeat" && m.round === round + 10);
     }
     await peer.frames.until((frame) => frame.length === 1);
-    clock.advance(3 * KEEP_ALIVE_MS);
+    clock.advanceSync(3 * KEEP_ALIVE_MS);
     peer.sendMessage(heartbeat("n9/a", "n1/a", 99));
     await node.received.until((m) => m.type === "Heartbeat" && m.round === 99);
-    clock.advance(4 * KEEP_ALIVE_MS);
+    clock.advanceSync(4 * KEEP_ALIVE_MS);
     await peer.closed;
     expect(node.logger.warnings.items.at(-1)).toContain(
       `no data received from n9 for more than ${3 * KEEP_ALIVE_MS} ms`,
@@ -434,7 +434,7 @@ describe("half-open connections", () => {
   test("rule 87: a peer that is no longer admitted is disconnected, so that it learns the reason when it connects again", async () => {
     const { clock, node, peer } = await watchedPeer();
     node.admit = () => ({ code: "RAFT_REMOVED", reason: "gone" });
-    clock.advance(KEEP_ALIVE_MS);
+    clock.advanceSync(KEEP_ALIVE_MS);
     await peer.closed;
     expect(node.admissions.items.at(-1)?.nodeId).toBe("n9/a");
   });
@@ -445,7 +445,7 @@ describe("half-open connections", () => {
     const signs = (): number => peer.frames.items.filter(({ length }) => length === 1).length;
     for (let at = 0; at < 10; at += 1) {
       peer.write(bytes.subarray(at, at + 1));
-      clock.advance(KEEP_ALIVE_MS);
+      clock.advanceSync(KEEP_ALIVE_MS);
       await peer.frames.until(() => signs() > at);
     }
     peer.write(bytes.subarray(10));
@@ -729,7 +729,7 @@ describe("sending", () => {
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     const bound = server.address();
     const port = typeof bound === "object" && bound !== null ? bound.port : 0;
-    const node = await TestNode.start("n1", { clock: new ManualClock() });
+    const node = await TestNode.start("n1", { clock: new ManualTimers() });
     node.join({ name: "n9", address: `127.0.0.1:${port}` });
     const socket = await dialled.until();
     await node.admissions.until();
@@ -758,7 +758,7 @@ describe("reconnecting", () => {
   });
 
   test("the delays between attempts to connect grow up to the maximum, with jitter", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const draws = [0.999_999, 0, 0.5, 0.999_999, 0, 0.5, 0, 0.999_999, 0];
     const n2 = await TestNode.start("n2");
     const { address } = n2;
@@ -769,7 +769,7 @@ describe("reconnecting", () => {
     for (let attempt = 0; attempt < 9; attempt += 1) {
       await retryScheduled(clock);
       delays.push(Math.round(clock.next ?? -1));
-      clock.advance(clock.next ?? 0);
+      clock.advanceSync(clock.next ?? 0);
     }
     expect(delays).toEqual([20, 20, 60, 160, 160, 480, 640, 2000, 1000]);
     expect(n1.logger.warnings.items).toHaveLength(1);
@@ -779,7 +779,7 @@ describe("reconnecting", () => {
   });
 
   test("the delays between attempts to connect start again only after a connection that has lasted", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const dialled = new Events<RawSocket>();
     const address = await listenAsN9((socket) => {
       dialled.add(socket);
@@ -799,17 +799,17 @@ describe("reconnecting", () => {
       await node.admissions.until(() => node.admissions.items.length === count);
       await nextTick();
       while (clock.timers !== 1 || Math.round(clock.next ?? 0) !== KEEP_ALIVE_MS) await nextTick();
-      clock.advance(lasts);
+      clock.advanceSync(lasts);
       peer?.destroy();
       await disconnects.until(() => disconnects.items.length === count);
       delays.push(Math.round(clock.next ?? -1));
-      clock.advance(clock.next ?? 0);
+      clock.advanceSync(clock.next ?? 0);
     }
     expect(delays).toEqual([20, 40, 80, 20]);
   });
 
   test("a peer that is no longer in the list is not dialled anymore", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const [n1, n2] = [await TestNode.start("n1", { clock }), await TestNode.start("n2")];
     n1.join(n2);
     await deliver(n1, n2, 1);
@@ -818,7 +818,7 @@ describe("reconnecting", () => {
   });
 
   test("rule 92: the host name of an address is looked up again for each attempt to connect", async () => {
-    const clock = new ManualClock();
+    const clock = new ManualTimers();
     const [n1, n2] = [await TestNode.start("n1", { clock }), await TestNode.start("n2")];
     const answers = ["192.0.2.1", "127.0.0.1"];
     const resolve = (_host: unknown, _options: unknown, answer: unknown): void => {
@@ -834,7 +834,7 @@ describe("reconnecting", () => {
     });
     n1.join({ name: "n2", address: `moving.test:${n2.port}` });
     await retryScheduled(clock);
-    clock.advance(clock.next ?? 0);
+    clock.advanceSync(clock.next ?? 0);
     await deliver(n1, n2);
     expect(answers).toEqual([]);
   });
@@ -902,14 +902,14 @@ describe("listening", () => {
 });
 
 test("identify ends when the address does not answer in time, and when the transport closes", async () => {
-  const clock = new ManualClock();
+  const clock = new ManualTimers();
   const dialled = new Events<RawSocket>();
   const address = await listenAsN9((socket) => dialled.add(socket));
   const node = await TestNode.start("n1", { clock });
   const { signal } = new AbortController();
   const first = node.transport.identify(address, signal);
   await (await dialled.until()).frames.until();
-  clock.advance(HANDSHAKE_TIMEOUT_MS);
+  clock.advanceSync(HANDSHAKE_TIMEOUT_MS);
   await expect(first).rejects.toMatchObject({ code: "RAFT_CONNECTION_LOST" });
 
   const second = node.transport.identify(address, signal);
@@ -924,7 +924,7 @@ test("identify ends when the address does not answer in time, and when the trans
 });
 
 test("closing a transport ends all timers and connections, even during a handshake", async () => {
-  const clock = new ManualClock();
+  const clock = new ManualTimers();
   const dialled = new Events<RawSocket>();
   const address = await listenAsN9((socket) => dialled.add(socket));
   const node = await TestNode.start("n1", { clock });

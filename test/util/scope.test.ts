@@ -3,7 +3,7 @@
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
 import { onAbort, Scope } from "../../src/util/scope.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 
 function listeners(signal: AbortSignal): number {
   return getEventListeners(signal, "abort").length;
@@ -42,7 +42,7 @@ test("a removed callback does not run, and removing the last one removes the lis
 });
 
 test("a scope ends for the first reason: its time limit or a parent", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const parent = new AbortController();
   const scopes = [100, 1000].map((ms) =>
     new Scope(clock, parent.signal).endAfter(ms, () => "late"),
@@ -55,7 +55,7 @@ test("a scope ends for the first reason: its time limit or a parent", async () =
 });
 
 test("a scope whose time limit is renewed ends later", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const scope = new Scope(clock).endAfter(100);
   await clock.advance(99);
 
@@ -66,7 +66,7 @@ test("a scope whose time limit is renewed ends later", async () => {
 });
 
 test("the end of a scope ends its sleep and rejects its race, and dispose leaves no timer", async () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const scope = new Scope(clock).endAfter(1000);
   const [sleep, race] = [scope.sleep(500), scope.race(new Promise(() => undefined))];
 

@@ -7,7 +7,7 @@ import { JobIds, jobOperation, jsonFrom } from "../../../src/kv/client/jobs/oper
 import type { KvEnqueue } from "../../../src/kv/client/jobs/operations.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import { seededRandom } from "../../support/random.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 const enqueue = (options: Partial<KvEnqueue>): KvEnqueue => ({
   type: "enqueue",

@@ -14,11 +14,11 @@ import { STORE_NAME } from "../../../src/kv/protocol/commands.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";
-import type { VirtualClock } from "../../support/virtual-clock.ts";
+import type { ManualClock } from "../../support/manual-clock.ts";
 import { World } from "../support/world.ts";
 
 /** Waits until the cluster has the newest format version. */
-async function start(): Promise<World & { readonly clock: VirtualClock }> {
+async function start(): Promise<World & { readonly clock: ManualClock }> {
   const world = await World.start();
   const { clock } = world.cluster;
   await clock.advance(1_000);

@@ -15,7 +15,7 @@ import { RaftNode } from "../../../src/node/node.ts";
 import { memoryStorage } from "../../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/transport/memory.ts";
 import { seededRandom } from "../../support/random.ts";
-import { VirtualClock } from "../../support/virtual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 import type { FakeCluster } from "../support/fake-cluster.ts";
@@ -374,7 +374,7 @@ const IDS = ["n1", "n2", "n3"];
 test.each([1, 2, 3])(
   "store rule 16: concurrent transfers keep the total constant while the leader changes, with seed %i",
   async (seed) => {
-    const clock = new VirtualClock();
+    const clock = new ManualClock();
     const random = seededRandom(seed);
     const network = new MemoryNetwork({ clock, policy: () => [1 + 4 * random()] });
     const nodes: RaftNode[] = [];

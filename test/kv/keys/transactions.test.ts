@@ -6,7 +6,7 @@ import { JobIds } from "../../../src/kv/client/jobs/operations.ts";
 import { transactionCommand } from "../../../src/kv/client/keys.ts";
 import type { Transaction } from "../../../src/kv/client/keys.ts";
 import { outcome, setUp } from "../support/client.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
 
 const IDS = new JobIds({ clock: new ManualClock(), random: () => 0 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { KvLease } from "../../../src/kv/client/leases.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { Scope } from "../../../src/util/scope.ts";
 
 interface Setup {

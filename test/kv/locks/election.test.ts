@@ -4,7 +4,7 @@ import type { Leader } from "../../../src/kv/client/election.ts";
 import type { KvChange } from "../../../src/kv/protocol/changes.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 const KEY = "_election/cron";
 

@@ -8,7 +8,7 @@ import type { Outcome } from "../../../src/errors.ts";
 import type { HeldLock } from "../../../src/kv/client/locks.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { Fate } from "../support/fake-members.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 const PERMITS = 2;
 

@@ -3,7 +3,7 @@ import type { HeldLock } from "../../../src/kv/client/locks.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { CallName, Fate } from "../support/fake-members.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 interface Setup {
   readonly clock: ManualClock;

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { KvMachine } from "../../../src/kv/machine/machine.ts";
 import type { LockQuery, RequestId } from "../../../src/kv/protocol/locks.ts";
 import { answerOf } from "../../support/waits.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";
 
 class Locked {

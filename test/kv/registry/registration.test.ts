@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 const KEY = "_service/thumbnails/10.0.0.7:80";
 

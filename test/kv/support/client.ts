@@ -5,7 +5,7 @@ import type { ClientOptions } from "../../../src/client/options.ts";
 import { KvClient } from "../../../src/kv/client/client.ts";
 import type { KvStoreOptions } from "../../../src/kv/store.ts";
 import { FakeCluster } from "./fake-cluster.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 export interface Setup {
   readonly clock: ManualClock;

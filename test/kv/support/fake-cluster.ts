@@ -17,7 +17,7 @@ import type { KvQuery } from "../../../src/kv/protocol/keys.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import type { KvStore, KvStoreOptions } from "../../../src/kv/store.ts";
 import { Reads } from "../../../src/node/reads.ts";
-import type { ManualClock } from "./manual-clock.ts";
+import type { ManualClock } from "../../support/manual-clock.ts";
 
 /** The reaction of the leader to a command or read. */
 export type Fate =

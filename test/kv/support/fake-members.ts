@@ -23,7 +23,7 @@ import type { MachineAnswer, MachineQuery } from "../../../src/kv/protocol/queri
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { Coordination } from "./coordination.ts";
-import type { ManualClock } from "./manual-clock.ts";
+import type { ManualClock } from "../../support/manual-clock.ts";
 import { ProcessClock } from "./process-clock.ts";
 
 /** The type of a command or a query. */

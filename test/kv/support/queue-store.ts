@@ -17,7 +17,7 @@ import type {
   WorkerId,
 } from "../../../src/kv/protocol/jobs.ts";
 import { answerOf, withoutWait } from "../../support/waits.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "./test-store.ts";
 
 export type EnqueueOptions = Partial<Omit<EnqueueOperation, "type" | "id">>;

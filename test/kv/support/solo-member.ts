@@ -6,14 +6,14 @@ import { RaftNode } from "../../../src/node/node.ts";
 import type { NodeOptions } from "../../../src/node/node.ts";
 import { memoryStorage } from "../../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/transport/memory.ts";
-import { VirtualClock } from "../../support/virtual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 export class SoloMember {
-  readonly clock: VirtualClock;
+  readonly clock: ManualClock;
   readonly node: RaftNode;
   readonly #network: MemoryNetwork;
 
-  private constructor(clock: VirtualClock, node: RaftNode, network: MemoryNetwork) {
+  private constructor(clock: ManualClock, node: RaftNode, network: MemoryNetwork) {
     this.clock = clock;
     this.node = node;
     this.#network = network;
@@ -21,7 +21,7 @@ export class SoloMember {
 
   /** Resolves when the member has started. It does not lead yet. */
   static async start(options: Pick<NodeOptions, "limits"> = {}): Promise<SoloMember> {
-    const clock = new VirtualClock();
+    const clock = new ManualClock();
     const network = new MemoryNetwork({ clock });
     const starting = RaftNode.start({
       id: "n1",

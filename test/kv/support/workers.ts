@@ -11,7 +11,7 @@ import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
 import { answerOf } from "../../support/waits.ts";
 import { FakeMembers, TestClient } from "./fake-members.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 /** A worker that was started, and the calls of its handler. */
 export interface StartedWorker {

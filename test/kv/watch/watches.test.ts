@@ -6,11 +6,11 @@ import { changesFrom } from "../../../src/kv/protocol/changes.ts";
 import type { Changes, ChangesAnswer, Selection } from "../../../src/kv/protocol/changes.ts";
 import { PROGRESS_EVERY_MS } from "../../../src/kv/machine/watch/waiting-polls.ts";
 import { Watches } from "../../../src/kv/machine/watch/watches.ts";
-import { VirtualClock } from "../../support/virtual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import { answerOf } from "../../support/waits.ts";
 
 class Member {
-  readonly clock = new VirtualClock();
+  readonly clock = new ManualClock();
   readonly watches = new Watches(this.clock);
   index = 0;
 

@@ -7,7 +7,7 @@ import { strict as assert } from "node:assert";
 import type { RaftError } from "../../../src/errors.ts";
 import type { RaftNode } from "../../../src/node/node.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/interfaces/state-machine.ts";
-import { VirtualClock } from "../../support/virtual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 
 export type Kind = "command" | "read" | "local";
 /** A call that a callback makes immediately. */
@@ -39,7 +39,7 @@ interface Asked extends Question {
 const QUIET = { onDone: "nothing", onFailed: "nothing", within: "nothing" } as const;
 
 /** A clock that delays the callbacks of `soon` by a number of rounds. With 0 rounds they run together with promises. */
-export class SlowClock extends VirtualClock {
+export class SlowClock extends ManualClock {
   readonly #rounds: number;
 
   constructor(rounds: number) {
@@ -62,7 +62,7 @@ export class ReentrantMachine implements StateMachine<number, number, number> {
   readonly waits: { readonly index: number; isSettled: boolean }[] = [];
   readonly problems: string[] = [];
   isStopRequested = false;
-  readonly #clock: VirtualClock;
+  readonly #clock: ManualClock;
   readonly #applyMs: readonly ApplyMs[];
   /** Log index of each applied command, by token. */
   readonly #applied = new Map<number, number>();
@@ -73,7 +73,7 @@ export class ReentrantMachine implements StateMachine<number, number, number> {
   #isApplying = false;
   #isStopped = false;
 
-  constructor(clock: VirtualClock, applyMs: readonly ApplyMs[]) {
+  constructor(clock: ManualClock, applyMs: readonly ApplyMs[]) {
     this.#clock = clock;
     this.#applyMs = applyMs;
   }

@@ -11,7 +11,9 @@ interface Scheduled {
   readonly callback: () => void;
 }
 
-export class VirtualClock implements Clock {
+export class ManualClock implements Clock {
+  /** The time of the wall clock when `now` is 0. By default, a day in the year 2030. */
+  wallStart = 1_900_000_000_000;
   #now = 0;
   #order = 0;
   #deferred: (() => void)[] = [];
@@ -21,13 +23,12 @@ export class VirtualClock implements Clock {
     return this.#now;
   }
 
-  /** Begins in the year 2030. */
   wallTime(): number {
-    return 1_900_000_000_000 + this.#now;
+    return this.wallStart + this.#now;
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
-    const timer = { at: this.#now + delayMs, order: this.#order++, callback };
+    const timer = { at: this.#now + Math.max(0, delayMs), order: this.#order++, callback };
     let at = this.#timers.findIndex((other) => other.at > timer.at);
     if (at === -1) at = this.#timers.length;
     this.#timers.splice(at, 0, timer);
@@ -54,9 +55,22 @@ export class VirtualClock implements Clock {
     this.#now = end;
   }
 
+  /** Like `advance`, but runs only the timers, and does not wait for what they cause. */
+  advanceSync(ms: number): void {
+    const end = this.#now + ms;
+    while ((this.#timers[0]?.at ?? Infinity) <= end) this.#runNextTimer();
+    this.#now = end;
+  }
+
   /** Simulates a paused process: advances the time by `ms` without running anything. Many timers may be due afterwards. */
   leap(ms: number): void {
     this.#now += ms;
+  }
+
+  /** Time until the next timer is due, or `undefined` without a timer. */
+  get next(): number | undefined {
+    const [timer] = this.#timers;
+    return timer && timer.at - this.#now;
   }
 
   /** Number of pending timers. */
@@ -72,8 +86,12 @@ export class VirtualClock implements Clock {
       throw new Error(`the condition did not become true within ${limitMs} ms of virtual time`);
   }
 
+  /** Runs all deferred callbacks and those of promises, but no timer. */
+  settle(): Promise<void>;
   /** Advances the time until the promise settles. Returns its result. */
-  async settle<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
+  settle<T>(promise: Promise<T>, limitMs?: number): Promise<T>;
+  async settle(promise?: Promise<unknown>, limitMs = 60_000): Promise<unknown> {
+    if (promise === undefined) return this.#runWhile(() => false);
     let settled = false;
     const mark = (): void => void (settled = true);
     promise.then(mark, mark);
@@ -88,14 +106,25 @@ export class VirtualClock implements Clock {
       if (deferred !== undefined) {
         deferred();
       } else {
-        if (!timersWanted()) return;
-        const timer = this.#timers.shift();
-        if (timer === undefined) return;
-        this.#now = Math.max(this.#now, timer.at);
-        timer.callback();
+        if (this.#timers.length === 0 || !timersWanted()) return;
+        this.#runNextTimer();
       }
       await drain();
     }
+  }
+
+  #runNextTimer(): void {
+    const timer = this.#timers.shift();
+    if (timer === undefined) return;
+    this.#now = Math.max(this.#now, timer.at);
+    timer.callback();
+  }
+}
+
+/** A clock for tests with real sockets. Only its timers are manual: deferred callbacks run as on a real clock. */
+export class ManualTimers extends ManualClock {
+  override defer(callback: () => void): void {
+    setImmediate(callback);
   }
 }
 
