@@ -49,7 +49,13 @@ export function checked<Value>(rule: Rule<Value>, name: string, value: unknown):
 
 /** Reverses `pack` and checks the value. Throws `RAFT_BAD_FRAME`. */
 export function unpackChecked<Value>(rule: Rule<Value>, name: string, packed: unknown): Value {
-  return checked(rule, name, unpack(rule, packed));
+  let value: unknown;
+  try {
+    value = unpack(rule, packed);
+  } catch (error) {
+    throw malformed(`${name}: ${messageOf(error)}`);
+  }
+  return checked(rule, name, value);
 }
 
 export const natural = integer(0);

@@ -191,7 +191,7 @@ test.each(
     { ...STATUS, members: [{ ...MEMBER, learner: 0 }] },
   ].map((value) => ({ value })),
 )("the invalid status number %# is rejected", ({ value }) => {
-  expectRefusal(() => statusFrom(value));
+  expect(() => statusFrom(value)).toThrow("malformed status of a node");
 });
 
 test("the error for an invalid response does not repeat a large value", () => {

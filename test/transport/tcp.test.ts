@@ -194,7 +194,7 @@ describe("refused handshakes", () => {
     const socket = RawSocket.dial(node);
     socket.sendJson([...HELLO.slice(0, 5), ...identity]);
     await socket.closed;
-    expect(await node.logger.warnings.until()).toContain("the identity of a member");
+    expect(await node.logger.warnings.until()).toContain("malformed identity of a member");
     expect([node.admissions.items, socket.frames.items]).toEqual([[], []]);
   });
 
