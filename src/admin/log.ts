@@ -6,7 +6,7 @@ import { has, membersOf } from "../core/membership.ts";
 import type { Configuration, Entry } from "../core/types.ts";
 import type { RaftError } from "../errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../kv/protocol/commands.ts";
-import { decodeSessionCommand } from "../protocol/session-command.ts";
+import { decodeSessionCommand } from "../protocol/sessions.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
 import type { Damage } from "../storage/log/inspection.ts";
 import { readOnlyFolder } from "../storage/log/file-folder.ts";

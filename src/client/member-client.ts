@@ -5,7 +5,7 @@ import { RaftError, rejection } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
-import { encodeMemberRequest } from "../protocol/member-requests.ts";
+import { encodeMemberRequest } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
 import { statusFrom } from "../protocol/status.ts";

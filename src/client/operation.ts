@@ -35,7 +35,7 @@ export type OperationRequest =
   | { readonly type: "status" }
   /** Asks for the status of the leader. */
   | { readonly type: "leader" }
-  /** Changes the members or the leader; see `member-requests.ts`. An attempt after an unknown outcome sends `repetition`. */
+  /** Changes the members or the leader; see `MemberRequest`. An attempt after an unknown outcome sends `repetition`. */
   | { readonly type: "members"; readonly query: Uint8Array; readonly repetition: Uint8Array };
 
 export interface WriteConditions {

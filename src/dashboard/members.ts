@@ -4,7 +4,6 @@ import { MemberClient } from "../client/index.ts";
 import type { RemoteStatus } from "../client/index.ts";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { ClientLink, Clock, MemberStatus } from "../index.ts";
-import { STORE_NAME } from "../kv/index.ts";
 import type { Control, Member } from "./state.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";

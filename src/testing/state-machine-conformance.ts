@@ -55,10 +55,8 @@ export function stateMachineConformance<Result, Query, Answer>(
 }
 
 /**
- * Conformance suite for state machines that keep their state on disk (`DurableState`). Also run `stateMachineConformance` for
- * them, because the rules for all state machines hold, too.
- *
- * Returns the cases. Each of them tries `seeds` histories.
+ * Returns the cases for a state machine that keeps its state on disk (`DurableState`). Each of them tries `seeds` histories.
+ * Also run `stateMachineConformance`, because the rules for all state machines hold, too.
  */
 export function durableStateConformance<Result, Query, Answer>(
   fixture: DurableStateFixture<Result, Query, Answer>,

@@ -29,7 +29,7 @@ import { answerHandshake, greetAs, refuse, type Refused, welcome } from "./hands
 import { LogOnce, nameIn } from "./peers.ts";
 import { isBulk } from "./messages.ts";
 import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
-import { TcpConnection } from "./tcp-connection.ts";
+import { TcpConnection } from "./tcp-client.ts";
 import { type ConnectionLimits, connectionLimits } from "../util/ports.ts";
 import { TcpPeer } from "./tcp-peer.ts";
 import { secureContextFrom, tlsRule, type TlsOptions } from "./tls.ts";

@@ -108,7 +108,7 @@ test("silent and slow connections are closed after five seconds", async () => {
   const slow = await strangers(health.port, 1, { says: "GET /hea" });
   expect(await ask(health, "/healthz")).toBe("200 ok\n");
 
-  clock.advance(5000);
+  clock.advanceSync(5000);
 
   await Promise.all([silent.closed(1), slow.closed(1)]);
 });

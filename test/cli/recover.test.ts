@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { assertNotHalfReplaced, storeIn } from "../../src/cli/data-folder/data-folder.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { recoverFolders } from "../../src/cli/data-folder/recovery.ts";
-import { encodeSessionCommand } from "../../src/protocol/session-command.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import type { StoredState } from "../../src/core/types.ts";
 import { isRaftError } from "../../src/errors.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";

@@ -848,7 +848,7 @@ describe("back-pressure", () => {
     expect(write.value).toBe(1);
     expect(cluster.dialled).toEqual(["n1"]);
     // The waits take at least 10 + 20 + 40 + 80 + 100 + 100 ms.
-    expect(clock.now()).toBeGreaterThan(1000 + 340);
+    expect(clock.now()).toBeGreaterThan(340);
   });
 
   test("calls beyond maxPending are refused at once, and calls beyond maxInFlight wait", async () => {

@@ -5,7 +5,7 @@ import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { type Place, placeToTake } from "../../src/transport/tcp-server.ts";
 import { WaitingRoom } from "../../src/util/ports.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 
 function newRoom(size: number): (host: string) => Socket {
   const room = new WaitingRoom({ clock: new ManualTimers(), size, timeoutMs: 1000 });
