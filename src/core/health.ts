@@ -127,19 +127,26 @@ function problemOf(
  */
 function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
   const timeouts = oldestWriteMs(state) / state.options.electionTimeoutMs;
-  const lastIndex = state.durability.inFlight[0]?.lastIndex ?? 0;
+  // A write without entries, such as a compaction, only matters if entries wait behind it.
+  const { durability, log } = state;
+  const lastIndex = Math.max(durability.inFlight[0]?.lastIndex ?? 0, log.durableIndex + 1);
   return (
     timeouts >= SLOW_WORK_TIMEOUTS ||
     (timeouts >= 1 && voters.some(({ matchIndex }) => matchIndex >= lastIndex))
   );
 }
 
-/** Returns a voter that has long applied the entries with which the leader's state machine is still busy. */
+/**
+ * Returns a voter that has long applied the entries with which the leader's state machine is still busy. Of several, returns the one
+ * with the longest log, because a successor needs all entries.
+ */
 function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefined {
   const { applying = Infinity, lastApplied } = state;
-  const faster = [...leadership.progress.values()].find(
-    (peer) => peer.active && peer.health.lastApplied >= applying && maySucceed(state, peer.id),
-  );
+  const [faster] = [...leadership.progress.values()]
+    .filter(
+      ({ id, active, health }) => active && health.lastApplied >= applying && maySucceed(state, id),
+    )
+    .toSorted((a, b) => b.matchIndex - a.matchIndex);
   const isIdle = faster !== undefined && lastApplied === leadership.checkedApplied;
   leadership.idleApplyChecks = isIdle ? leadership.idleApplyChecks + 1 : 0;
   leadership.checkedApplied = lastApplied;

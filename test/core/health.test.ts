@@ -138,6 +138,20 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     expect(a.state.resignation).toMatchObject({ term: 1, reason: "stall" });
   });
 
+  test("a leader whose disk is slow to compact the log stays, unless entries wait for that", () => {
+    const network = new Network().elect("a");
+    const a = network.server("a").propose("x");
+    network.advance(ELECTION_MS);
+
+    a.hold("writes").snapshot();
+    network.advance(5 * ELECTION_MS);
+    expect([a.writes.length, a.role, a.state.currentTerm]).toEqual([1, "leader", 1]);
+    a.propose("y");
+    network.advance(ELECTION_MS);
+
+    expect(a.state.resignation).toMatchObject({ term: 1, reason: "disk" });
+  });
+
   test("a leader waits for the slow disks of its followers, but not for disks that hang", () => {
     const network = new Network().elect("a");
     const a = network.server("a");
@@ -163,6 +177,18 @@ describe("rule 105: a leader hands over if its state machine hangs", () => {
     expect(a.state.resignation).toMatchObject({ term: 1, reason: "apply" });
     expect(leaders(network)).toHaveLength(1);
     expect(a.role).toBe("follower");
+  });
+
+  test.each(["b", "c"])("the leader does not choose %s if that gets no more entries", (id) => {
+    const network = new Network().elect("a");
+    const a = network.server("a").hold("applies").propose("x");
+    network.advance(ELECTION_MS);
+    network.drops = entriesTo(id);
+
+    a.propose("large");
+    network.advance(5 * ELECTION_MS);
+
+    expect(leaders(network)).toEqual([id === "b" ? "c" : "b"]);
   });
 
   test("a leader stays if a command takes long on all servers", () => {
