@@ -8,8 +8,8 @@
  * | kind | id (64 bits) | body length (32 bits) | body |       a request; integers are big-endian
  * ```
  *
- * The response to a request repeats its id. The body of a proposal is the command. The other bodies are
- * MessagePack.
+ * The ids of a connection increase. The response to a request repeats its id. The body of a proposal is the command. The other
+ * bodies are MessagePack.
  */
 
 import { decode, encode } from "../codec/msgpack.ts";

@@ -25,7 +25,7 @@ import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { packMembers, packStatus } from "../protocol/status.ts";
 import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
-import { encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
+import { badFrame, encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
 import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
 import type { Timeline } from "./timeline.ts";
@@ -167,6 +167,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #maxOutstanding: number;
   readonly #shared: SharedState;
   readonly #backup: BackupSender;
+  /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
+  #lastId = -1;
   /** Number of requests that the node has not answered, except those that wait. */
   #outstanding = 0;
   /** The requests that wait for a change, each with the function that ends it. */
@@ -215,6 +217,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   /** Throws if the frame is invalid, which closes the connection. */
   onFrame(frame: Uint8Array): void {
     for (const request of decodeRequests(frame)) {
+      if (request.id <= this.#lastId)
+        throw badFrame(`has the request id ${request.id} after ${this.#lastId}; ids must increase`);
+      this.#lastId = request.id;
       if (!this.#closed) this.#accept(request);
     }
   }

@@ -199,6 +199,15 @@ test("a client with 32,768 queries that wait can still write, but cannot add ano
   expect(world.submitted).toHaveLength(1);
 });
 
+test("a request that repeats an id is refused, so that no query waits on after the connection", () => {
+  const world = new World();
+  const read = { type: "read", id: 1, query: "wait" } as const;
+
+  expect(() => world.handler.onFrame(requestFrame([read, read]))).toThrow(/request id 1/);
+
+  expect(world.reads).toHaveLength(1);
+});
+
 test("the responses of one turn are sent in one frame, in the order of the results", async () => {
   const world = new World();
   world.receive(propose(1), propose(2), propose(3));
