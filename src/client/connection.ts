@@ -5,7 +5,8 @@
  * A busy node answers late, but roughly in order, so its connection stays open. Closing it would only add work, because
  * all unanswered requests would have to be sent again. For the same reason, a large request has more time, and each part of a
  * large response that arrives is progress. After half of the time without progress, the client sends a ping. If the node answers
- * it, the node works, and the oldest request is only slow. Pings also watch the node while all requests wait for a change.
+ * it, the node works, and the oldest request is only slow. While requests wait for a change, there are pings in any case: a node that
+ * no longer gets the log still answers local reads and requests for its status.
  */
 
 import { messageOf, RaftError } from "../errors.ts";
@@ -58,7 +59,7 @@ export interface ConnectionEvents<Owner> {
   onResponse(owner: Owner, response: ClientResponse): void;
   /** The request waits for a change, and no longer counts as in flight. `id` can be used to cancel it. */
   onWaiting?(owner: Owner, id: number): void;
-  /** Asks for a ping, because the node has made no progress for a while. Call `onAlive` when it is answered. */
+  /** Asks for a ping, because the node has made no progress for a while, or because requests wait. Call `onAlive` when it is answered. */
   onSilence?(): void;
   /** Called after all responses of a frame, if it has any. */
   onFrameEnd(): void;
@@ -84,7 +85,8 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   #timer: Timer | undefined;
   /** When the oldest request was last answered, or a part of a large frame has arrived. */
   #progressAt = -Infinity;
-  /** When a ping was last answered. */
+  /** When a ping was last asked for, and when one was last answered. */
+  #pingedAt = -Infinity;
   #aliveAt = -Infinity;
   /** The reason why the connection has ended. */
   #reason: RaftError | undefined;
@@ -254,10 +256,12 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     const excusedAt = Math.min(this.#aliveAt, (oldest?.sentAt ?? now) + MAX_PATIENCE * timeoutMs);
     const silentMs = now - Math.max(oldest?.sentAt ?? -Infinity, this.#progressAt, excusedAt);
     const pingAfterMs = this.#attemptTimeoutMs / 2;
-    if (silentMs < pingAfterMs) return this.#checkProgressIn(pingAfterMs - silentMs);
+    const uncheckedMs = Math.max(silentMs, this.#waiting.size > 0 ? now - this.#pingedAt : 0);
+    if (uncheckedMs < pingAfterMs) return this.#checkProgressIn(pingAfterMs - uncheckedMs);
     if (oldest !== undefined && silentMs >= timeoutMs)
       return this.close(new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`));
     this.#checkProgressIn(Math.min(pingAfterMs, oldest ? timeoutMs - silentMs : Infinity));
+    this.#pingedAt = now;
     this.#events.onSilence?.();
   }
 }

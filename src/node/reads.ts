@@ -66,6 +66,8 @@ export class Reads<Query, Answer> {
   readonly #waiting = new Map<Read<Query, Answer>, Wait>();
   #woken: { readonly read: Read<Query, Answer>; readonly answer: (() => unknown) | undefined }[] =
     [];
+  /** Number of times that the state was replaced. */
+  #restores = 0;
 
   constructor(
     machine: Pick<StateMachine<unknown, Query, Answer>, "query">,
@@ -122,6 +124,7 @@ export class Reads<Query, Answer> {
 
   /** Repeats all queries that wait, because the state machine has restored another state. */
   onRestored(): void {
+    this.#restores += 1;
     for (const wait of this.#waiting.values()) wait.cancel();
     const idle = [...this.#waiting.keys()].filter((read) => !this.#running.has(read));
     this.#woken = idle.map((read) => ({ read, answer: undefined }));
@@ -179,9 +182,11 @@ export class Reads<Query, Answer> {
     }
     if (!isPromise(result)) return this.#onResult(read, index, result);
     this.#running.add(read);
+    const restores = this.#restores;
     result.then(
       (value: unknown) => {
-        if (this.#running.delete(read)) this.#onResult(read, index, value);
+        if (this.#running.delete(read))
+          this.#onResult(read, index, restores === this.#restores ? value : withoutWaiting(value));
         else if (value instanceof Wait) value.cancel();
       },
       (cause: unknown) => {
@@ -218,6 +223,15 @@ export class Reads<Query, Answer> {
     this.#fail([read], rejection(error.code, error.message, { cause }));
     this.#hooks.onDamage(error);
   }
+}
+
+/** Replaces a `Wait` by one that repeats the query at once. Nothing would wake a query that has looked at a state that is gone. */
+function withoutWaiting(result: unknown): unknown {
+  if (!(result instanceof Wait)) return result;
+  result.cancel();
+  const woken = new Wait(() => undefined);
+  woken.wake();
+  return woken;
 }
 
 function queryError(cause: unknown): RaftError {

@@ -14,7 +14,10 @@ import { seededRandom } from "../support/random.ts";
 
 const NO_LETTERS: Record<string, string> = {};
 
-/** Starts members whose queries wait for the letter of a user. The query "slow" takes five seconds without a topic. */
+/**
+ * Starts members whose queries wait for the letter of a user. The query "slow" takes five seconds without a topic. The query "remote"
+ * is for ann, and takes as long to return its result.
+ */
 async function mailboxes() {
   const topics = new Map<string, Topics>();
   const wire = new Wire();
@@ -30,8 +33,9 @@ async function mailboxes() {
       },
       query: (letters, user: string) => {
         counts.queries += 1;
-        if (user !== "slow") return letters[user] ?? own.wait(user);
-        return new Promise((resolve) => cluster.clock.setTimer(5000, () => resolve("late")));
+        if (user !== "slow" && user !== "remote") return letters[user] ?? own.wait(user);
+        const result = user === "slow" ? "late" : (letters["ann"] ?? own.wait("ann"));
+        return new Promise((resolve) => cluster.clock.setTimer(5000, () => resolve(result)));
       },
     });
   };
@@ -163,6 +167,43 @@ describe("a query of any state machine can wait", () => {
 
     expect(wire.count("SnapshotChunk")).toBeGreaterThan(0);
     expect(read.state).toBe("done");
+    await clock.settle(client.close());
+    await cluster.stop();
+  });
+
+  test("an asynchronous query does not wait if a snapshot has replaced the state while it ran", async () => {
+    const { cluster, clock, wire, leader, connect, waitingFor } = await mailboxes();
+    const id = cluster.followersOf(leader)[0]?.id ?? "";
+    const client = connect(id);
+    const read = watch(client.read("remote", { ...PATIENT, consistency: "local" }));
+    await clock.advance(100);
+
+    wire.fate = (_, __, to) => (to === id ? [] : [0]);
+    for (let n = 0; n < 30; n += 1) await clock.settle(leader.propose(letter("ann", "hello")));
+    wire.fate = () => [0];
+    await clock.advance(11_000);
+
+    expect(wire.count("SnapshotChunk")).toBeGreaterThan(0);
+    expect([read, waitingFor("ann")]).toMatchObject([{ value: { answer: "hello" } }, 0]);
+    await clock.settle(client.close());
+    await cluster.stop();
+  });
+
+  test("a query leaves a member that is cut off, although that answers other calls of the client", async () => {
+    const { cluster, clock, wire, leader, connect } = await mailboxes();
+    const id = cluster.followersOf(leader)[0]?.id ?? "";
+    const client = connect(id);
+    const read = watch(client.read("ann", PATIENT));
+    await clock.advance(100);
+
+    wire.fate = (_, from, to) => (from === id || to === id ? [] : [0]);
+    await clock.settle(leader.propose(letter("ann", "hello")));
+    for (let n = 0; n < 7; n += 1) {
+      watch(client.status());
+      await clock.advance(500);
+    }
+
+    expect(read).toMatchObject({ value: { answer: "hello" } });
     await clock.settle(client.close());
     await cluster.stop();
   });
