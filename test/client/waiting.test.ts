@@ -234,7 +234,7 @@ test("a query that waits at another member does not look like a rollback of the 
   await clock.settle(client.cache({ prefix: "k" }));
   await clock.advance(100);
 
-  await clock.settle(client.put("k", "v"));
+  await expect(clock.settle(client.put("k", "v"))).resolves.toBeDefined();
 
   await world.stop();
 });
