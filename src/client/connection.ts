@@ -130,10 +130,6 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     return this.#reason !== undefined;
   }
 
-  get inFlight(): number {
-    return this.#inFlight.size;
-  }
-
   get bytesInFlight(): number {
     return this.#bytesInFlight;
   }

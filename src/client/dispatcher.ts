@@ -25,11 +25,12 @@ import {
   isForStateMachine,
   isUnsettled,
   isUrgent,
+  laneOf,
   Operation,
   ReadRequest,
   retryDelay,
 } from "./operation.ts";
-import type { OperationRequest, RequestOwner } from "./operation.ts";
+import type { LaneName, OperationRequest, RequestOwner } from "./operation.ts";
 import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "../protocol/responses.ts";
 import type {
   ClientResponse,
@@ -50,8 +51,8 @@ import { Scope } from "../util/scope.ts";
  */
 const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
 
-/** Maximum number of polls in flight, in addition to `maxInFlight` other requests. */
-const MAX_POLLS_IN_FLIGHT = 256;
+/** Maximum number of polls in flight, and of commands of waiters, in addition to `maxInFlight` other requests. */
+const MAX_OTHERS_IN_FLIGHT = 256;
 
 const STATUS: RequestBody = { type: "status" };
 const PING: RequestBody = { type: "ping" };
@@ -65,6 +66,24 @@ const PROBE: RequestBody = {
   command: { type: "close", sessionKey: 0n, sessionId: 1 },
 };
 
+/** The calls of one kind. */
+class Lane {
+  readonly maxPending: number;
+  readonly maxInFlight: number;
+  readonly queue = new LinkedQueue<Operation>();
+  /** Number of unsettled calls. */
+  pending = 0;
+  /** Number of requests of which the node has neither answered nor said that they wait. */
+  inFlight = 0;
+  /** While this timer is running, the lane sends nothing. */
+  pause: Timer | undefined = undefined;
+
+  constructor(maxPending: number, maxInFlight: number) {
+    this.maxPending = maxPending;
+    this.maxInFlight = maxInFlight;
+  }
+}
+
 export class Dispatcher implements ConnectionEvents<RequestOwner> {
   readonly #settings: ClientSettings;
   readonly #cluster: KnownCluster;
@@ -73,19 +92,13 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   /** Aborts an attempt to connect when the client is closed. */
   readonly #closing = new AbortController();
   #closed = false;
-  readonly #queue = new LinkedQueue<Operation>();
-  /** The polls to send. They come after all other calls, so that thousands of them delay none. */
-  readonly #pollQueue = new LinkedQueue<Operation>();
-  /** While this timer is running, the client sends no polls, because the node has refused one. */
-  #pollPause: Timer | undefined;
-  /** Numbers of unsettled polls, and of other unsettled calls. */
-  #polls = 0;
-  #pending = 0;
+  readonly #lanes: Readonly<Record<LaneName, Lane>>;
+  readonly #allLanes: readonly Lane[];
   /** The ids of requests that still wait on the node, although their calls have ended. */
   #abandoned: number[] = [];
-  /** The polls of which the node has not said yet that they wait. They take no places of other calls. */
-  readonly #pollsInFlight = new Set<RequestOwner>();
   #isPinging = false;
+  /** Number of pauses of the polls since a node has last answered a ping. */
+  #pollWaits = 0;
   #connection: ClientConnection<RequestOwner> | undefined;
   /** The reason why the node of the connection must not receive commands and queries. */
   #mismatch: RaftError | undefined;
@@ -110,6 +123,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   constructor(settings: ClientSettings, cluster: KnownCluster) {
     const { endpoints, random, clock } = settings;
     this.#cluster = cluster;
+    this.#lanes = {
+      calls: new Lane(settings.maxPending, settings.maxInFlight),
+      polls: new Lane(MAX_WAITING, MAX_OTHERS_IN_FLIGHT),
+      waiters: new Lane(MAX_WAITING, Math.min(settings.maxInFlight, MAX_OTHERS_IN_FLIGHT)),
+    };
+    this.#allLanes = Object.values(this.#lanes);
     this.#settings = settings;
     this.#clock = clock;
     this.#endpoints = new Endpoints(endpoints, random, clock, cluster);
@@ -137,7 +156,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         operation.watch(signal, () =>
           this.#fail(operation, "RAFT_ABORTED", "the call was aborted", signal.reason),
         );
-      this.#count(operation, 1);
+      this.#lanes[operation.lane].pending += 1;
       this.#enqueue(operation);
       this.#deadlineTimer.setFor(operation.deadline);
       this.#scheduleSending();
@@ -152,7 +171,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       const reason = rejection("RAFT_STOPPED", "the client was closed");
       for (const operation of this.#unsettled()) this.#fail(operation, reason.code, reason.message);
       this.#pause?.cancel();
-      this.#pollPause?.cancel();
+      this.#lanes.polls.pause?.cancel();
       this.#deadlineTimer.cancel();
       this.#closeSession();
       this.#connection?.close(reason);
@@ -176,7 +195,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   onResponse(owner: RequestOwner, response: ClientResponse): void {
-    if (this.#pollsInFlight.size > 0) this.#pollsInFlight.delete(owner);
+    this.#freePlace(owner);
     if (owner === "cancel") return;
     if (owner === "ping") return this.#onPong(response);
     if (owner === "check") this.#isProbing = false;
@@ -189,15 +208,15 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   onWaiting(owner: RequestOwner, id: number): void {
     if (typeof owner === "string") return;
-    this.#pollsInFlight.delete(owner);
+    this.#freePlace(owner);
     // This is no progress yet: a follower lets queries wait each time that it refuses a write.
     owner.waits(id);
     if (owner.settled) return void this.#abandoned.push(id);
     const { request } = owner;
     if (!(request instanceof ReadRequest)) return;
-    this.#count(owner, -1);
-    owner.isPoll = true;
-    this.#count(owner, 1);
+    this.#lanes[owner.lane].pending -= 1;
+    owner.lane = "polls";
+    this.#lanes.polls.pending += 1;
     this.#onRead(owner, request);
   }
 
@@ -233,10 +252,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#mustWait = false;
     const again = unanswered.filter(isUnsettled);
     for (const operation of again) operation.lost(error);
-    this.#queue.addFirst(again.filter(({ isPoll }) => !isPoll));
-    this.#pollQueue.addFirst(again.filter(({ isPoll }) => isPoll));
+    for (const owner of unanswered) this.#freePlace(owner);
+    for (const lane of this.#allLanes)
+      lane.queue.addFirst(again.filter((operation) => this.#lanes[operation.lane] === lane));
     this.#abandoned = [];
-    this.#pollsInFlight.clear();
     this.#isPinging = false;
     this.#onLost(error);
   }
@@ -245,26 +264,21 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (this.#closed) return rejection("RAFT_STOPPED", "the client is closed");
     if (signal?.aborted === true)
       return rejection("RAFT_ABORTED", "the call was aborted", { cause: signal.reason });
-    if (request instanceof ReadRequest && request.isPoll) {
-      if (this.#polls < MAX_WAITING) return undefined;
-      return rejection("RAFT_OVERLOADED", `the client already waits for ${this.#polls} changes`);
-    }
-    if (this.#pending < this.#settings.maxPending || isUrgent(request)) return undefined;
-    return rejection("RAFT_OVERLOADED", `the client already has ${this.#pending} unfinished calls`);
+    const { pending, maxPending } = this.#lanes[laneOf(request)];
+    if (pending < maxPending || isUrgent(request)) return undefined;
+    return rejection("RAFT_OVERLOADED", `the client already has ${pending} unfinished calls`);
   }
 
   #enqueue(operation: Operation): void {
-    if (isUrgent(operation.request)) this.#queue.addFirst([operation]);
-    else this.#queueOf(operation).add(operation);
+    const { queue } = this.#lanes[operation.lane];
+    if (isUrgent(operation.request)) queue.addFirst([operation]);
+    else queue.add(operation);
   }
 
-  #queueOf({ isPoll }: Operation): LinkedQueue<Operation> {
-    return isPoll ? this.#pollQueue : this.#queue;
-  }
-
-  #count({ isPoll }: Operation, by: 1 | -1): void {
-    if (isPoll) this.#polls += by;
-    else this.#pending += by;
+  #freePlace(owner: RequestOwner): void {
+    if (typeof owner === "string" || !owner.hasPlace) return;
+    owner.hasPlace = false;
+    this.#lanes[owner.lane].inFlight -= 1;
   }
 
   #onPong(response: ClientResponse): void {
@@ -278,6 +292,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     // A request whose caller has given up must not keep the connection open if it is never answered.
     if (operations.length > 0) this.#connection?.onAlive();
     this.#progressed();
+    this.#pollWaits = 0;
     if (response.value === null) return;
     const { waitingFor } = statusFrom(response.value);
     for (const operation of operations)
@@ -364,7 +379,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         return;
       }
       this.#enqueue(owner);
-      if (advice === "wait" && owner.isPoll) return this.#pausePolls();
+      if (advice === "wait" && owner.lane === "polls") return this.#pausePolls();
     }
     if (advice !== "move on") this.#mustWait = true;
     else if (this.#moveReason?.leader === undefined) this.#moveReason = error;
@@ -380,7 +395,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   #succeed(operation: Operation, index: LogIndex, value: unknown): void {
     operation.succeed(index, value);
-    this.#count(operation, -1);
+    this.#lanes[operation.lane].pending -= 1;
     this.#progressed();
   }
 
@@ -389,8 +404,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     // An earlier error does not explain why a change of the members still goes on.
     const earlier = operation.waitingFor === undefined ? this.#lastError : undefined;
     operation.fail(code, message, cause ?? operation.lastError ?? earlier);
-    this.#count(operation, -1);
-    this.#queueOf(operation).delete(operation);
+    this.#lanes[operation.lane].pending -= 1;
+    this.#lanes[operation.lane].queue.delete(operation);
     if (operation.waitingId !== undefined) this.#abandoned.push(operation.waitingId);
     // Other writes may have waited for this one, if it was the oldest of its session.
     this.#scheduleSending();
@@ -403,7 +418,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   get #hasRequests(): boolean {
-    return this.#queue.size + this.#pollQueue.size + this.#abandoned.length > 0;
+    const { calls, polls, waiters } = this.#lanes;
+    return calls.queue.size + polls.queue.size + waiters.queue.size + this.#abandoned.length > 0;
   }
 
   #scheduleSending(): void {
@@ -428,33 +444,18 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       const query = encode(this.#abandoned.splice(0, MAX_ITEMS_PER_FRAME));
       outgoing.push({ owner: "cancel", body: { type: "cancel", query } });
     }
-    const { maxInFlight } = this.#settings;
-    this.#take(
-      this.#queue,
-      outgoing,
-      maxInFlight - connection.inFlight + this.#pollsInFlight.size,
-      connection.bytesInFlight,
-    );
-    if (this.#pollQueue.size > 0 && this.#pollPause === undefined)
-      this.#take(
-        this.#pollQueue,
-        outgoing,
-        outgoing.length + MAX_POLLS_IN_FLIGHT - this.#pollsInFlight.size,
-        0,
-      );
+    let bytes = connection.bytesInFlight;
+    for (const lane of this.#allLanes)
+      if (lane.pause === undefined) bytes = this.#take(lane, outgoing, bytes);
     if (outgoing.length > 0) connection.send(outgoing);
   }
 
-  /** Moves requests from a queue to `outgoing`, until that has `room` of them. `bytes` are in flight already. */
-  #take(
-    queue: LinkedQueue<Operation>,
-    outgoing: OutgoingRequest<RequestOwner>[],
-    room: number,
-    bytesInFlight: number,
-  ): void {
+  /** Moves requests from the queue of a lane to `outgoing`, as far as there is room. Returns the new number of bytes in flight. */
+  #take(lane: Lane, outgoing: OutgoingRequest<RequestOwner>[], bytesInFlight: number): number {
+    const { queue } = lane;
     let bytes = bytesInFlight;
     let next = queue.first;
-    while (next !== undefined && outgoing.length < room && bytes < MAX_BYTES_IN_FLIGHT) {
+    while (next !== undefined && lane.inFlight < lane.maxInFlight && bytes < MAX_BYTES_IN_FLIGHT) {
       const operation = next;
       next = operation.behind;
       if (this.#mismatch !== undefined && isForStateMachine(operation.request)) {
@@ -469,10 +470,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       }
       queue.delete(operation);
       operation.sent();
-      if (operation.isPoll) this.#pollsInFlight.add(operation);
+      operation.hasPlace = true;
+      lane.inFlight += 1;
       outgoing.push({ owner: operation, body });
       bytes += bodyBytes(body);
     }
+    return bytes;
   }
 
   /** Returns the request for whose answer writes wait, unless it is in flight already. */
@@ -593,12 +596,16 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#scheduleSending();
   }
 
-  /** Each repetition costs the node a query, and a node that has no room for waiting queries will not have any soon. */
+  /** Each repetition costs the node a query. The pauses grow long, because a node that is full of waiting queries stays so. */
   #pausePolls(): void {
-    this.#pollPause ??= this.#clock.setTimer(retryDelay(Infinity, this.#settings, true), () => {
-      this.#pollPause = undefined;
-      this.#sendQueued();
-    });
+    const { polls } = this.#lanes;
+    polls.pause ??= this.#clock.setTimer(
+      retryDelay(this.#pollWaits++, this.#settings, true),
+      () => {
+        polls.pause = undefined;
+        this.#sendQueued();
+      },
+    );
   }
 
   #wait(isFull = false): void {
@@ -640,7 +647,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   #unsettled(): Operation[] {
     const sent = (this.#connection?.unanswered ?? []).filter(isUnsettled);
-    return [...sent, ...this.#queue, ...this.#pollQueue];
+    return [...sent, ...this.#allLanes.flatMap(({ queue }) => [...queue])];
   }
 
   /** Closes the session, so that the members need not keep it until it expires. */

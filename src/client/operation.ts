@@ -43,17 +43,21 @@ export interface WriteConditions {
   readonly timeline?: string;
   /** Whether the command overtakes all calls that wait in the client, and is accepted however many there are. */
   readonly isUrgent?: boolean;
+  /** Whether the caller waits for its turn anyway, as for a lock. Thousands of such commands then delay no other call. */
+  readonly isWaiter?: boolean;
 }
 
 export class WriteRequest {
   readonly type = "write";
   readonly command: Uint8Array;
   readonly isUrgent: boolean;
+  readonly isWaiter: boolean;
   readonly #timeline: string;
 
   constructor(command: Uint8Array, conditions: WriteConditions) {
     this.command = command;
     this.isUrgent = conditions.isUrgent ?? false;
+    this.isWaiter = conditions.isWaiter ?? false;
     this.#timeline = conditions.timeline ?? "";
   }
 
@@ -78,6 +82,14 @@ export class ReadRequest {
   }
 }
 
+/** The kinds of calls that have a queue and limits of their own, so that thousands of one kind delay no call of another. */
+export type LaneName = "calls" | "polls" | "waiters";
+
+export function laneOf(request: OperationRequest): LaneName {
+  if (request.type === "write") return request.isWaiter ? "waiters" : "calls";
+  return request instanceof ReadRequest && request.isPoll ? "polls" : "calls";
+}
+
 export class Operation {
   readonly request: OperationRequest;
   /** Time of the call, in milliseconds of the clock. */
@@ -92,8 +104,10 @@ export class Operation {
   session: ClientSession | undefined = undefined;
   sequence = 0;
   lastError: RaftError | undefined = undefined;
-  /** Whether the call is a read that waits or has waited for a change. Such calls have a queue and a limit of their own. */
-  isPoll: boolean;
+  /** A read moves to the lane of polls when it begins to wait. */
+  lane: LaneName;
+  /** Whether the call takes up a place of its lane for requests in flight. */
+  hasPlace = false;
   /** The id of the request while the node lets it wait. */
   waitingId: number | undefined = undefined;
   /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
@@ -117,7 +131,7 @@ export class Operation {
     reject: (error: RaftError) => void,
   ) {
     this.request = request;
-    this.isPoll = request instanceof ReadRequest && request.isPoll;
+    this.lane = laneOf(request);
     this.startedAt = startedAt;
     // Rounded for the error message: there is a fraction if a part of the time has passed before this call.
     this.timeoutMs = Math.ceil(timeoutMs);

@@ -64,7 +64,7 @@ export interface ClientOptions {
   readonly retryMaxMs?: number | undefined;
   /**
    * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, 32,768 queries can
-   * wait for a change.
+   * wait for a change, and as many calls for a lock.
    */
   readonly maxPending?: number | undefined;
   /** Maximum number of requests in flight. Sending also pauses while they hold 16 MiB. Default 256. */

@@ -78,6 +78,7 @@ function propose<Result>(
     timeline: refersToLease(command) ? calls.timeline : "",
     // The lease could otherwise end because the client has many other calls.
     isUrgent: command.type === "renew-lease",
+    isWaiter: command.type === "acquire" && command.wait,
   };
   let deadline: number | undefined;
   const accept = (index: LogIndex, value: unknown): Applied<Result> | Promise<Applied<Result>> => {
@@ -115,7 +116,7 @@ export function refusalError(status: Refusal): RaftError {
       return rejection("RAFT_LOST", "the lease has ended");
     case "overloaded": {
       const text = "too many keys, locks and waiting requests belong to this lease";
-      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 10,000`);
+      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 20,000`);
     }
     case "full": {
       const text = "too many jobs of this queue are waiting or delayed";

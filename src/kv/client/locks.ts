@@ -277,7 +277,7 @@ export class LockRequests {
 }
 
 function overloaded(name: string): Error {
-  const text = `10,000 requests wait for the lock ${format(name)}, or 10,000 keys and locks belong to this client`;
+  const text = `10,000 requests wait for the lock ${format(name)}, or 20,000 keys and locks belong to this client`;
   return rejection("RAFT_OVERLOADED", text);
 }
 

@@ -12,7 +12,7 @@ import type { Moment } from "./moment.ts";
 import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
 
 /** Maximum number of keys, locks and waiting requests that belong to one lease. */
-export const MAX_REFERENCES = 10_000;
+export const MAX_REFERENCES = 20_000;
 
 /** Maximum number of gaps between the request numbers that were used. */
 export const MAX_GAPS = 64;
@@ -119,7 +119,7 @@ export class Leases {
   }
 
   /**
-   * Makes something belong to a lease. Returns "lost" if the lease has ended, and "full" if 10,000 other things belong to it. Has no
+   * Makes something belong to a lease. Returns "lost" if the lease has ended, and "full" if 20,000 other things belong to it. Has no
    * effect if it already belongs to the lease.
    */
   attach(id: LogIndex, kind: Reference["kind"], reference: string): "ok" | "lost" | "full" {

@@ -65,7 +65,7 @@ export type RequestState =
         | "lost"
         /** The number was used before, or is lower than those of all open requests. The client must use a new one. */
         | "refused"
-        /** 10,000 requests wait for the lock, or 10,000 things belong to the lease. */
+        /** 10,000 requests wait for the lock, or 20,000 things belong to the lease. */
         | "overloaded";
     };
 

@@ -54,7 +54,7 @@ test("store rule 5: the end of a lease returns all that belongs to it, and nothi
   expect(await store.end(other)).toHaveLength(1);
 });
 
-test("at most 10,000 things belong to a lease", async () => {
+test("at most 20,000 things belong to a lease", async () => {
   const store = new Coordination();
   const lease = await store.grant();
   const attach = (reference: number): string => store.leases.attach(lease, "key", `${reference}`);

@@ -118,7 +118,7 @@ test("a key that was written without a lease, or with another one, survives the 
   expect([store.get("permanent")?.value, store.get("moved")]).toEqual([1, undefined]);
 });
 
-test("a put with a lease to which 10,000 things belong changes nothing, and neither does its transaction", async () => {
+test("a put with a lease to which 20,000 things belong changes nothing, and neither does its transaction", async () => {
   const store = new TestStore();
   const lease = { id: await grant(store) };
   const put = (key: string) => ({ type: "put", key, value: 1, lease }) as const;
