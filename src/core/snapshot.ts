@@ -84,6 +84,7 @@ export function onSnapshotSent(state: RaftState, input: Input & { type: "snapsho
 
   const { index } = progress.snapshot.lastIncluded;
   becomeProbe(progress, input.delivered ? index + 1 : progress.matchIndex + 1);
+  if (input.delivered) progress.health.idleChecks = 0;
   // The follower may still be installing the snapshot. The next heartbeat response triggers a probe.
   progress.paused = true;
 }

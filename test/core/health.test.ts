@@ -152,6 +152,24 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     expect(a.state.resignation).toMatchObject({ term: 1, reason: "disk" });
   });
 
+  test("a follower does not count as stalled because its snapshot has taken long", () => {
+    const network = new Network({ voters: "abc" }).elect("a").isolate("c");
+    const a = network.server("a").propose("x");
+    network.settle();
+    a.snapshot();
+    for (let round = 1000; round < 1010; round += 1) {
+      a.receive(from("b", 1).heartbeatResponse(round)).receive(
+        from("c", 1).heartbeatResponse(round),
+      );
+      a.receive(from("c", 1).refuses(a.lastIndex, [0, 0])).advance(ELECTION_MS);
+    }
+    expect(a.state.leadership?.progress.get("c")?.mode).toBe("snapshot");
+
+    a.step({ type: "snapshotSent", peer: "c", id: a.state.snapshot.id, delivered: true });
+
+    expect(stalled(a)).toEqual([]);
+  });
+
   test("a leader waits for the slow disks of its followers, but not for disks that hang", () => {
     const network = new Network().elect("a");
     const a = network.server("a");
