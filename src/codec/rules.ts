@@ -128,14 +128,16 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
   table: Table,
 ): Rule<Variant<Table>> {
   const rules = new Map<unknown, Rule>();
+  const types = Object.keys(table).join(", ");
   for (const [type, each] of Object.entries(table))
     rules.set(type, fields({ type: anything, ...each }));
   const check = (name: string, value: unknown): readonly string[] => {
-    if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
+    if (!isObject(value))
+      return [`${name} must be an object whose type is one of ${types}, not ${format(value)}`];
     const { type } = value;
     return (
       rules.get(type)?.(name, value) ?? [
-        `the type of ${name} must be one of ${Object.keys(table).join(", ")}, not ${format(type)}`,
+        `the type of ${name} must be one of ${types}, not ${format(type)}`,
       ]
     );
   };
@@ -152,8 +154,8 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
 /** Requires a list of at most `max` items. A problem says which item has it. */
 export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly Item[]> {
   const check = (name: string, value: unknown): readonly string[] => {
-    if (!Array.isArray(value) || value.length > max)
-      return [`${name} must be a list of at most ${max} items, not ${format(value)}`];
+    if (!Array.isArray(value)) return [`${name} must be a list, not ${format(value)}`];
+    if (value.length > max) return [`${name} must have at most ${max} items, not ${value.length}`];
     for (let at = 0; at < value.length; at += 1) {
       const problems = rule("the item", value[at]);
       if (problems.length > 0) return [`${name}[${at}]: ${problems.join("; ")}`];

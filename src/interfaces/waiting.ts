@@ -36,7 +36,7 @@ export class Wait {
     if (this.#early !== undefined) listener(this.#early.answer);
   }
 
-  /** For the node: ends the wait. Has no effect after `wake`. */
+  /** Ends the wait. Call it if `query` does not return this object after all. Has no effect after `wake`. */
   cancel(): void {
     if (this.#isOver) return;
     this.#isOver = true;
