@@ -186,5 +186,8 @@ export async function settle(process: Process, keptLease?: number): Promise<Step
     await pause(clock, 50);
     await store.transaction({ then: [] }, { timeoutMs });
   }
-  return { ...says("has released everything"), idle: { lease: keptLease } };
+  return {
+    ...says("has released everything"),
+    idle: { lease: keptLease, live: process.liveLeases() },
+  };
 }

@@ -43,7 +43,7 @@ export class ProgramChecks {
     report("S33", step.view && this.#problemOfView(client, step.view));
     report("S33", step.owns && this.#problemOfOwner(step.owns));
     report("S34", step.counted && this.#problemOfCount(step.counted));
-    report("L12", step.idle && this.#leftOverOf(client, step.idle.lease));
+    report("L12", step.idle && this.#leftOverOf(step.idle));
   }
 
   get #store(): StoreModel {
@@ -112,11 +112,10 @@ export class ProgramChecks {
     return `expects ${min} to ${max} transactions on ${key}, but ${count} have taken effect`;
   }
 
-  /** The keys of a lease that the client has given up remain until it expires. */
-  #leftOverOf(client: number, lease: LogIndex | undefined): string | undefined {
+  /** The keys and locks of a lease that the client has given up can remain until it expires. */
+  #leftOverOf({ lease, live }: NonNullable<Step["idle"]>): string | undefined {
     const { locks, ends } = this.#store;
-    const own = locks.leases.filter(({ process }) => process === `${client}@simulated`);
-    const request = locks.requests.find((each) => own.some(({ id }) => id === each.lease));
+    const request = locks.requests.find((each) => live.includes(each.lease));
     const key = [...ends].find(([, end]) => "lease" in end && end.lease === lease)?.[0];
     const left = request === undefined ? key : `a place at the lock ${request.name}`;
     return left && `has released everything, but still has ${left}`;
