@@ -119,7 +119,12 @@ const BAD_COMMANDS: readonly (readonly [call: Call, ...mentions: string[]])[] = 
   [(client) => client.transaction({ then: [{ type: "get", key: "k" }, null] }), "then[1]", "null"],
   [(client) => client.transaction({ then: Array(2) }), "then[0]", "undefined"],
   [(client) => client.transaction({ then: [{ type: "set", key: "k" }] }), "then[0]", '"set"'],
-  [(client) => client.transaction({ when: [null], then: [] }), "when[0]", "whose type is", "null"],
+  [
+    (client) => client.transaction({ when: [null], then: [] }),
+    "when[0]",
+    "must be an object",
+    "null",
+  ],
   [(client) => client.transaction({ then: Array(1025) }), "at most 1024 items, not 1025"],
   [(client) => client.range(null), "range must be", "null"],
   [(client) => client.range("prefix"), "range must be", '"prefix"'],

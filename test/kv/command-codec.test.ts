@@ -288,7 +288,7 @@ test.each<[problem: string, command: object]>([
     "else[1]: a key can have either",
     { ...transaction, else: [get, { ...fullPut, ttlMs: 1, lease: { id: 1 } }] },
   ],
-  ["then must be a list of at most 1024 items", { ...transaction, then: done(1_025).operations }],
+  ["then must have at most 1024 items", { ...transaction, then: done(1_025).operations }],
   [
     "at most 1024 conditions and operations, not 1025",
     { ...transaction, when: [absent], then: done(1_024).operations },
@@ -321,10 +321,7 @@ test.each<[problem: string, command: object]>([
     "ends[0]: reason must be",
     { ...finish, ends: [{ type: "failed", claim: 1, reason: "r".repeat(1_001) }] },
   ],
-  [
-    "ends must be a list of at most 1000 items",
-    { ...finish, ends: Array<unknown>(1_001).fill(done(0)) },
-  ],
+  ["ends must have at most 1000 items", { ...finish, ends: Array<unknown>(1_001).fill(done(0)) }],
   ["at most 1024 conditions and operations, not 1025", { ...finish, ends: [done(1_024), done(1)] }],
 ])("clients and members refuse the invalid command %#: %s", async (problem, given) => {
   expect(() => encodeCommand(given as KvCommand)).toThrow(

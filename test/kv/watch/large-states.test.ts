@@ -29,6 +29,7 @@ class Writer {
     cluster.store = {
       ...cluster.store,
       stateMachine: {
+        name: stateMachine.name,
         apply: (commands) => stateMachine.apply(commands),
         snapshot: () => stateMachine.snapshot(),
         restore: (chunks) => stateMachine.restore(chunks),

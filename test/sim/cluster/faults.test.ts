@@ -267,6 +267,8 @@ test("followers install snapshots with several chunks if values are large", asyn
   const operations = MANY.operations.map((operation, n) => ({
     ...operation,
     type: "put" as const,
+    // While the follower is cut off.
+    atMs: 600 + 50 * n,
     key: n % 5,
     bytes: 200_000,
   }));
