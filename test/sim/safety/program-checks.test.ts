@@ -114,13 +114,15 @@ test("a transaction that takes effect more or less often than its caller is told
 
 test("a client that has released everything, but still has a place at a lock or a key, violates L12", () => {
   const { lease } = acquire(0, "write");
-  expect(violatedBy({ idle: { lease } })).toEqual(["L12"]);
+  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual(["L12"]);
+  // A lease that the client has given up keeps its places until it expires.
+  expect(violatedBy({ idle: { lease: undefined, live: [] } })).toEqual([]);
   commit({ type: "release", name: LOCK, lease, request: 1 });
-  expect(violatedBy({ idle: { lease } })).toEqual([]);
+  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual([]);
   expect(violatedBy({ owns: { key: "k", leases: [lease] } })).toEqual(["S33"]);
 
   commit({ type: "put", key: "k", value: 1, lease: { id: lease } });
 
   expect(violatedBy({ owns: { key: "k", leases: [lease] } })).toEqual([]);
-  expect(violatedBy({ idle: { lease } })).toEqual(["L12"]);
+  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual(["L12"]);
 });
