@@ -29,6 +29,17 @@ export class AwkwardCalls extends Calls {
     return this.#timelines.size === 1 ? this.timeline : undefined;
   }
 
+  /** Notes the cluster that has answered, because the log index of the answer has no meaning in the next one. */
+  override propose<Value>(
+    ...[command, accept, ...rest]: Parameters<Calls["propose"]>
+  ): Promise<Value> {
+    const noting: Accept<Value> = (index, value) => {
+      this.onlyCluster();
+      return accept(index, value) as Value;
+    };
+    return super.propose(command, noting, ...rest);
+  }
+
   override async poll<Value>(
     fields: unknown,
     accept: Accept<Value>,
