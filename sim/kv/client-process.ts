@@ -2,6 +2,7 @@
 
 import type { ClientOptions } from "../../src/client/options.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
+import { silentLogger } from "../../src/interfaces/logger.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
@@ -55,7 +56,7 @@ export function connect(
     retryMaxMs: 400,
     maxPending: 1000,
   });
-  const kv = KvClient.connect(optionsWith(rng));
+  const kv = KvClient.connect({ ...optionsWith(rng), logger: silentLogger });
   const calls = new AwkwardCalls(
     optionsWith(new Rng(seed, `commands of client ${number}`)),
     new Rng(seed, `polls of client ${number}`),

@@ -57,6 +57,7 @@ export type {
   QueueOptions,
   WorkOptions,
 } from "./client/jobs/queue.ts";
+export type { CronHandler, CronJob, CronOptions } from "./client/jobs/cron.ts";
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
 export type { ScheduleOptions } from "./client/jobs/schedules.ts";

@@ -4,9 +4,10 @@ import { Calls } from "../../client/calls.ts";
 import { RaftClient } from "../../client/client.ts";
 import type { CallOptions, ClientOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
+import type { Logger } from "../../interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
 import type { RemoteStatus } from "../../protocol/status.ts";
-import { throwIfInvalid } from "../../util/check-options.ts";
+import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { QueueStatus } from "../protocol/jobs.ts";
@@ -20,6 +21,8 @@ import { storeCalls } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
+import { CronJobs } from "./jobs/cron.ts";
+import type { CronHandler, CronOptions } from "./jobs/cron.ts";
 import { JobIds } from "./jobs/operations.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import type { KvDeadLetter } from "./jobs/queue.ts";
@@ -71,7 +74,14 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
    * about as long, the client loses them.
    */
   readonly leaseTtlMs?: number | undefined;
+  /**
+   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, or a cron job that fails.
+   * Default: `console`.
+   */
+  readonly logger?: Logger | undefined;
 }
+
+const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
 
 /**
  * A client of the key-value store.
@@ -95,12 +105,13 @@ export class KvClient implements AsyncDisposable {
   readonly #leases: ClientLeases;
   readonly #ids: JobIds;
   readonly #locks: LockRequests;
+  readonly #cronJobs: CronJobs;
 
   /** Creates a client, like `RaftClient.connect`. Throws `RAFT_INVALID_OPTION`. */
   static connect(options: string | readonly string[] | KvClientOptions): KvClient {
-    const calls = new Calls(options, { leaseTtlMs: leaseTtlRule }, STORE_NAME);
-    const { leaseTtlMs = DEFAULT_TTL_MS } = options as Partial<KvClientOptions>;
-    const settings = { ...calls.settings, leaseTtlMs };
+    const calls = new Calls(options, clientRules, STORE_NAME);
+    const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<KvClientOptions>;
+    const settings = { ...calls.settings, leaseTtlMs, logger };
     return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
   }
 
@@ -115,6 +126,7 @@ export class KvClient implements AsyncDisposable {
     this.#client = new RaftClient(calls);
     this.#leases = leases;
     this.#locks = new LockRequests(leases);
+    this.#cronJobs = new CronJobs(leases, this.#ids);
   }
 
   /** Returns the value of a key. */
@@ -340,6 +352,30 @@ export class KvClient implements AsyncDisposable {
   /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
   topic<Data = unknown>(name: string): KvTopic<Data> {
     return new KvTopic(this.#store, this.#ids, name);
+  }
+
+  /**
+   * Runs `handler` at each occurrence of a cron expression, in one of the processes that make this call. See docs/cron.md.
+   *
+   * ```ts
+   * void client.cron("report", "0 7 * * *", ({ scheduledAt }) => sendReport(scheduledAt), { timeZone: "Europe/Berlin" });
+   * ```
+   *
+   * This declares the `schedule` with this name, and starts a worker for the queue `cron/NAME`. Both happen in the background, and wait as long
+   * as the cluster is unavailable. If the handler throws an error or its process dies, the occurrence runs again with the same `id`. Errors go
+   * to the `logger` of the client. By default, an occurrence is skipped while the previous one has not ended.
+   *
+   * Resolves after `signal` has aborted or the client was closed. The schedule remains until `unschedule`. Rejects if all members refuse the
+   * client. Throws `RAFT_INVALID_OPTION` if an argument is invalid or the client already runs a cron job with this name, and `RAFT_STOPPED` if
+   * the client is closed.
+   */
+  cron(
+    name: string,
+    expression: string,
+    handler: CronHandler,
+    options: CronOptions = {},
+  ): Promise<void> {
+    return this.#cronJobs.run(name, expression, handler, options);
   }
 
   /**

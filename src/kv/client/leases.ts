@@ -6,6 +6,7 @@ import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Clock, Timer } from "../../interfaces/clock.ts";
+import type { Logger } from "../../interfaces/logger.ts";
 import { checkOptions } from "../../util/check-options.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { KvValue } from "../protocol/values.ts";
@@ -38,6 +39,8 @@ export interface LeaseSettings {
   readonly timeoutMs: number;
   /** TTL of the client's own lease in milliseconds. */
   readonly leaseTtlMs: number;
+  /** Gets the problems of work in the background. */
+  readonly logger?: Logger | undefined;
 }
 
 /** Options for `grantLease`. */

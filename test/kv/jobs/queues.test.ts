@@ -279,11 +279,13 @@ function callsOf(client: KvClient): readonly (() => Promise<unknown>)[] {
   ];
 }
 
-test("calls without a time limit reject if no member has ever answered, or if the client is closed", async () => {
+test("calls without a time limit reject if the client is closed, and all but work do so if no member has ever answered", async () => {
   const world = await start();
   const { clock } = world;
   const wrong = world.client("n9", { timeoutMs: 3_000 });
-  const codes = callsOf(wrong).map((call) => call().catch(codeOf));
+  const codes = callsOf(wrong)
+    .slice(1)
+    .map((call) => call().catch(codeOf));
   await clock.advance(4_000);
   expect(await clock.settle(Promise.all(codes))).toEqual(codes.map(() => "RAFT_TIMEOUT"));
   await clock.settle(wrong.close());

@@ -121,7 +121,7 @@ const NO_JOBS: KvQueueStatus = {
 };
 
 const backoffRules = { baseMs: settingsRules.baseMs, maxMs: settingsRules.maxMs };
-const queueRules: Rules<keyof QueueOptions> = {
+export const queueRules: Rules<keyof QueueOptions> = {
   maxAttempts: settingsRules.maxAttempts,
   backoff: group(backoffRules),
   maxRunning: settingsRules.maxRunning,
@@ -129,7 +129,7 @@ const queueRules: Rules<keyof QueueOptions> = {
   timeoutMs: settingsRules.timeoutMs,
 };
 const enqueueRules = { ...callRules, ...jobRules };
-const workRules: Rules<keyof WorkOptions> = {
+export const workRules: Rules<keyof WorkOptions> = {
   concurrency: integer(1, MAX_CONCURRENCY),
   graceMs: integer(0, MAX_DELAY_MS),
   signal: abortSignal,
@@ -212,8 +212,8 @@ export class KvQueue<Data = unknown> {
    *
    * When `signal` aborts, the worker starts no more jobs, and lets handlers run for `graceMs`. Then it aborts their signals and returns their
    * jobs to the queue. The call resolves when all handlers have ended, but does not wait for those that ignore their signal. It also
-   * resolves when the client is closed. While the cluster is unavailable, it waits. Rejects like a read if all members refuse the client or none
-   * has ever answered, and with `RAFT_STOPPED` if the client is closed already.
+   * resolves when the client is closed. While the cluster is unavailable or not founded yet, it waits. If no member has ever answered, it also
+   * tells the `logger` of the client. Rejects like a read if all members refuse the client, and with `RAFT_STOPPED` if the client is closed already.
    */
   async work(handler: JobHandler<Data>, options: WorkOptions = {}): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", handler));

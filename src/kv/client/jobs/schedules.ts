@@ -32,7 +32,7 @@ export interface ScheduleOptions extends CallOptions {
 }
 
 const rulesOfCommand = scheduleCommands["set-schedule"].fields;
-const scheduleRules: Rules<keyof ScheduleOptions> = {
+export const scheduleRules: Rules<keyof ScheduleOptions> = {
   ...callRules,
   cron: cronRule,
   timeZone: timeZoneRule,
@@ -68,6 +68,6 @@ export async function deleteSchedule(
   await calls.call({ type: "delete-schedule", name }, options);
 }
 
-function checkName(name: string): void {
+export function checkName(name: string): void {
   throwIfInvalid(rulesOfCommand.name("the name of a schedule", name));
 }

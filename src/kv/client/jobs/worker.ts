@@ -9,7 +9,7 @@
 import { isRaftError, RaftError, rejection } from "../../../errors.ts";
 import type { RaftErrorCode } from "../../../errors.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
-import { anything } from "../../../util/check-options.ts";
+import { anything, format } from "../../../util/check-options.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
@@ -70,10 +70,19 @@ export class Worker {
     return this.settings.concurrency - this.#abandoned;
   }
 
-  /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client, or none has ever answered. */
+  /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client. */
   run(signal: AbortSignal | undefined): Promise<void> {
+    let hasWarned = false;
     return this.leases.repeat(signal, async (scope) => {
-      await this.leases.attempt(this.#runOnce(scope), scope);
+      try {
+        await this.leases.attempt(this.#runOnce(scope), scope);
+      } catch (error) {
+        // No member has ever answered. Services start workers in the background, and often before the members.
+        if (!isRaftError(error, "RAFT_TIMEOUT")) throw error;
+        const text = `the worker of the queue ${format(this.settings.queue)} waits for a member`;
+        if (!hasWarned) this.leases.settings.logger?.warn(`${text}: ${error.message}`);
+        hasWarned = true;
+      }
       return false;
     });
   }
