@@ -135,8 +135,8 @@ test.each([
   expect(wrong).toEqual([]);
 });
 
-test("the command line and the page use only what the package exports, and general helpers", () => {
-  const general = /^src\/(cli\/|dashboard\/|util\/|errors\.ts$)/;
+test("the command line and the page use only what the package exports, the member of embed, and general helpers", () => {
+  const general = /^src\/(cli\/|dashboard\/|embed\/|util\/|errors\.ts$)/;
   const wrong = ["src/cli", "src/dashboard"].flatMap(sourcesIn).flatMap((source) =>
     importsOf(source)
       .filter(({ target }) => !ENTRY_POINTS.includes(target) && !general.test(target))

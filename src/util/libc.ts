@@ -8,13 +8,18 @@ import { cannotLoad } from "../errors.ts";
 const M_TRIM_THRESHOLD = -1;
 const TRIM_THRESHOLD_BYTES = 128 * 1024;
 
+/** The functions by declaration. A process that waits for a folder calls one of them many times a second. */
+const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
+
 /**
  * Calls the function with this declaration. Returns 0 if it succeeds, otherwise the error number (errno). The module `koffi`
  * is loaded at the first call, because clients do not need it. Throws `RAFT_UNSUPPORTED` if that fails.
  */
 export function callLibc(declaration: string, ...values: readonly unknown[]): number {
   const koffi = loadKoffi();
-  return koffi.load(null).func(declaration)(...values) === 0 ? 0 : koffi.errno();
+  const call = functions.get(declaration) ?? koffi.load(null).func(declaration);
+  functions.set(declaration, call);
+  return call(...values) === 0 ? 0 : koffi.errno();
 }
 
 function loadKoffi(): typeof koffiModule {

@@ -3,7 +3,7 @@
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
-import { HealthServer } from "../../src/cli/commands/health-server.ts";
+import { HealthServer } from "../../src/embed/health-server.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";

@@ -14,7 +14,7 @@ import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
 import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
 import { freeBasePort, LocalCluster, MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
-import { declareSettings, runMember } from "../../src/cli/commands/node.ts";
+import { declareSettings, runNode } from "../../src/cli/commands/node.ts";
 import { runAndReport } from "../../src/cli/run.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 
@@ -148,7 +148,7 @@ export class Member {
     parser.parse(args, { from: "user" });
     const settings = settingsOf();
     const log = (line: string): void => this.#output.add("stderr", line);
-    void runMember(settings, {
+    void runNode(settings, {
       transport: new TcpTransport(settings.transport),
       stopping: once(this.#stop.signal, "abort"),
       log,

@@ -21,7 +21,7 @@ import {
   textOption,
 } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
-import { finishReplacement, hasData, replaceData } from "../data-folder/data-folder.ts";
+import { finishReplacement, hasData, replaceData } from "../../embed/data-folder.ts";
 import { describeFailure, Exit } from "../failures.ts";
 import { abortOn, print } from "../terminal.ts";
 

@@ -6,7 +6,7 @@ import { readLog, verifyLog } from "../../admin/index.ts";
 import type { Damage, DescribedEntry, LogContent, LogVerdict } from "../../admin/index.ts";
 import type { RaftError } from "../../errors.ts";
 import { integerOption } from "../arguments.ts";
-import { assertNotHalfReplaced, hasData } from "../data-folder/data-folder.ts";
+import { assertNotHalfReplaced, hasData } from "../../embed/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
 import { print, table } from "../terminal.ts";
 

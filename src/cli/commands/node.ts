@@ -2,24 +2,21 @@
 
 import { once } from "node:events";
 import type { Command } from "commander";
+import { HealthServer } from "../../embed/health-server.ts";
+import { runMember } from "../../embed/member.ts";
+import type { Member, MemberSettings } from "../../embed/member.ts";
 import { isRaftError, messageOf } from "../../errors.ts";
-import type { RaftError } from "../../errors.ts";
-import { RaftNode } from "../../index.ts";
 import type {
-  Logger,
-  NodeOptions,
   PeerIdentity,
   PeerMessage,
   Transport,
   TransportContext,
   TransportHandler,
 } from "../../index.ts";
-import { queueMetrics } from "../../metrics/index.ts";
-import { fileStorage } from "../../storage/index.ts";
-import type { FileStorageOptions } from "../../storage/index.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
 import type { TcpTransportOptions } from "../../transport/tcp.ts";
 import { callLibc, returnFreedMemory } from "../../util/libc.ts";
+import { lineLogger } from "../../util/line-logger.ts";
 import {
   addresses,
   clusterIdOption,
@@ -29,11 +26,9 @@ import {
   textOption,
   tlsFrom,
 } from "../arguments.ts";
-import { assertNotHalfReplaced, storeIn } from "../data-folder/data-folder.ts";
 import { UsageError } from "../failures.ts";
 import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
 import { abortOn } from "../terminal.ts";
-import { HealthServer } from "./health-server.ts";
 
 const MIB = 1024 * 1024;
 
@@ -44,21 +39,15 @@ const END_WITHIN_MS = 1000;
 const WAITING_INTERVAL_MS = 1000;
 
 /** The parsed arguments. */
-export interface NodeSettings {
-  readonly data: string;
-  readonly storage: FileStorageOptions;
+export interface NodeSettings extends MemberSettings {
   /** Address of the server for health checks. */
   readonly health: string | undefined;
   readonly stopWithParent: boolean;
   readonly transport: TcpTransportOptions;
-  readonly member: Omit<
-    NodeOptions,
-    "stateMachine" | "storage" | "transport" | "onClient" | "whileLeading"
-  >;
 }
 
 /** The connections of a member with its process. */
-export interface MemberHost {
+export interface NodeHost {
   readonly transport: Transport;
   /** Resolves when the member must stop. */
   readonly stopping: Promise<unknown>;
@@ -95,7 +84,7 @@ async function runProcess(settings: NodeSettings): Promise<void> {
       separable = new SeparableTransport(transport);
       process.on("message", onMessage);
     }
-    await runMember(settings, {
+    await runNode(settings, {
       transport: separable ?? transport,
       stopping: settings.stopWithParent
         ? parentEnds()
@@ -131,6 +120,9 @@ function withOptions(command: Command) {
     )
     .addOption(
       textOption("--data <DIR>", "folder for the data of this member").makeOptionMandatory(),
+    )
+    .addOption(
+      textOption("--machines <FILE>", "JavaScript module that exports results of defineMachine"),
     )
     .option("--listen <HOST:PORT>", "address to listen on (default: the address of this member)")
     .option(
@@ -204,6 +196,7 @@ export function declareSettings(command: Command): () => NodeSettings {
       throw new UsageError("--stop-with-parent needs a parent process with an IPC channel");
     return {
       data,
+      machines: flags.machines,
       storage: {
         quotaBytes: quotaMib && quotaMib * MIB,
         reserveBytes: reserveMib && reserveMib * MIB,
@@ -254,64 +247,29 @@ function clusterFrom(
 }
 
 /** Runs a member in this process. Resolves when it was stopped. Rejects with the error that stopped it. */
-export async function runMember(settings: NodeSettings, host: MemberHost): Promise<void> {
+export async function runNode(
+  settings: NodeSettings,
+  { transport, stopping, log, report }: NodeHost,
+): Promise<void> {
   // Answers while the member reads its data, which can take longer than a liveness check allows.
   const health =
     settings.health === undefined ? undefined : await HealthServer.listen(settings.health);
+  const logger = lineLogger(settings.member.id, log);
+  const onStarted = (member: Member): void => {
+    member.on("role", ({ role, term }) => report({ type: "role", role, term }));
+    report({ type: "started" });
+    reportWaiting(member, report);
+  };
   try {
-    await serve(settings, host, health);
+    const { listen } = settings.transport;
+    await runMember(settings, { transport, listen, stopping, logger, health, onStarted });
   } finally {
     health?.close();
   }
 }
 
-async function serve(
-  settings: NodeSettings,
-  { transport, stopping, log, report }: MemberHost,
-  health: HealthServer | undefined,
-): Promise<void> {
-  const { data, member: options } = settings;
-  const { id } = options;
-  assertNotHalfReplaced(data);
-  const logger = lineLogger(id, log);
-  const starting = RaftNode.start({
-    ...options,
-    ...storeIn(data),
-    storage: fileStorage(data, settings.storage),
-    transport,
-    logger,
-  });
-  if (health !== undefined) health.member = starting;
-  // A start cannot be cancelled, and may wait for a name lookup.
-  const member = await Promise.race([starting, stopping.then(() => undefined)]);
-  if (member === undefined) {
-    starting.then((late) => late.stop()).catch(() => undefined);
-    return;
-  }
-  if (health !== undefined) health.moreMetrics = () => queueMetrics(member).catch(() => "");
-  // The event "stopped" has the same error.
-  member.on("error", () => undefined);
-  member.on("role", ({ role, term }) => {
-    logger.info(`${role} in term ${term}`);
-    report({ type: "role", role, term });
-  });
-  member.on("leader", (leader) => {
-    if (leader !== undefined && leader.id !== id) logger.info(`follows ${leader.id}`);
-  });
-  logger.info(`listens on ${settings.transport.listen ?? options.address}, data in ${data}`);
-  report({ type: "started" });
-  reportWaiting(member, report);
-
-  void stopping.then(() => member.stop());
-  const failure = await new Promise<RaftError | undefined>((resolve) => {
-    member.once("stopped", resolve);
-  });
-  if (failure !== undefined) throw failure;
-  logger.info("stopped");
-}
-
 /** Reports what the member waits for, each time that this changes, until it has a cluster. */
-function reportWaiting(member: Pick<RaftNode, "status">, report: MemberHost["report"]): void {
+function reportWaiting(member: Member, report: NodeHost["report"]): void {
   let last: string | undefined;
   const timer = setInterval(() => {
     const { members, waitingFor } = member.status();
@@ -339,17 +297,6 @@ function endSoon(): void {
 function tellParent(event: MemberEvent): void {
   // Ignores errors: if the parent has ended, this process is about to stop.
   if (process.connected) process.send?.(event, undefined, undefined, () => undefined);
-}
-
-/** Logs one line per message. */
-function lineLogger(id: string, log: MemberHost["log"]): Logger {
-  const write = (level: string, message: string): void =>
-    log(`${new Date().toISOString()} ${id} ${level} ${message}\n`);
-  return {
-    info: (message) => write("info ", message),
-    warn: (message) => write("warn ", message),
-    error: (message) => write("error", message),
-  };
 }
 
 // A transport that can lose all messages between this member and the others.

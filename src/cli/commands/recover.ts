@@ -3,9 +3,9 @@
 import { basename, resolve } from "node:path";
 import type { Command } from "commander";
 import { clusterIdOption, itemsOf, textOption } from "../arguments.ts";
-import { OLD_DATA } from "../data-folder/data-folder.ts";
-import { recoverFolders } from "../data-folder/recovery.ts";
-import type { MemberFolder, RecoverOptions } from "../data-folder/recovery.ts";
+import { OLD_DATA } from "../../embed/data-folder.ts";
+import { recoverFolders } from "../recovery.ts";
+import type { MemberFolder, RecoverOptions } from "../recovery.ts";
 import { UsageError } from "../failures.ts";
 import { print } from "../terminal.ts";
 

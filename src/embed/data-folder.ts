@@ -15,11 +15,11 @@
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { RaftError, storageFailure } from "../../errors.ts";
-import { kvStore } from "../../kv/index.ts";
-import type { KvStore } from "../../kv/index.ts";
-import { levelTables } from "../../tables/index.ts";
-import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../util/folders.ts";
+import { RaftError, storageFailure } from "../errors.ts";
+import { kvStore } from "../kv/index.ts";
+import type { KvStore, KvStoreOptions } from "../kv/index.ts";
+import { levelTables } from "../tables/index.ts";
+import { createFolder, PRIVATE_FOLDER, syncFolder } from "../util/folders.ts";
 
 /**
  * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong
@@ -34,8 +34,8 @@ const STATE = "state";
 export const OLD_DATA = "before-recovery";
 
 /** Returns the key-value store of a member. */
-export function storeIn(folder: string): KvStore {
-  return kvStore({ tables: levelTables(join(folder, STATE)) });
+export function storeIn(folder: string, options: KvStoreOptions = {}): KvStore {
+  return kvStore({ ...options, tables: levelTables(join(folder, STATE)) });
 }
 
 /** Whether `folder` contains data, even if it is incomplete. */

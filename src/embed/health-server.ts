@@ -7,11 +7,11 @@ import { createServer } from "node:http";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemClock } from "../../index.ts";
-import type { RaftNode } from "../../index.ts";
-import { Metrics } from "../../metrics/index.ts";
-import { parseAddress } from "../../util/address.ts";
-import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../util/ports.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import type { RaftNode } from "../node/node.ts";
+import { Metrics } from "../metrics/index.ts";
+import { parseAddress } from "../util/address.ts";
+import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../util/ports.ts";
 
 /** Maximum time to wait until the member is ready, before the answer is no. */
 const READY_WITHIN_MS = 2000;
@@ -20,11 +20,37 @@ const READY_WITHIN_MS = 2000;
 const CONNECTION_TIMEOUT_MS = 5000;
 const MAX_HEADER_BYTES = 4096;
 
-interface Answer {
+export interface Answer {
   readonly code: number;
   readonly text: string;
   /** Plain text by default. */
-  readonly type?: string;
+  readonly type?: string | undefined;
+}
+
+type Paths = Readonly<Record<string, () => Answer | Promise<Answer>>>;
+
+/** An answer shows that the event loop works. A member that waits for others must not be restarted. */
+export const ALIVE: Answer = { code: 200, text: "ok\n" };
+
+/** Answers a GET request for one of the `paths`, whose functions must not reject. */
+export async function respond(
+  paths: Paths,
+  { method, url = "" }: IncomingMessage,
+  response: ServerResponse,
+): Promise<void> {
+  const path = Object.hasOwn(paths, url) ? paths[url] : undefined;
+  if (path !== undefined && method !== "GET") response.setHeader("allow", "GET");
+  const {
+    code,
+    text,
+    type = "text/plain; charset=utf-8",
+  }: Answer = path === undefined
+    ? { code: 404, text: "not found\n" }
+    : method === "GET"
+      ? await path()
+      : { code: 405, text: "only GET is allowed\n" };
+  // The service may have answered in the meantime, for example after a time limit of its own.
+  if (!response.headersSent) response.writeHead(code, { "content-type": type }).end(text);
 }
 
 export class HealthServer {
@@ -39,17 +65,17 @@ export class HealthServer {
   #readyInTime: Promise<boolean> | undefined;
   readonly #server: Server;
   readonly #metrics = new Metrics();
-  readonly #paths: Readonly<Record<string, () => Answer | Promise<Answer>>> = {
-    // An answer shows that the event loop works. A member that waits for others must not be restarted.
-    "/healthz": () => ({ code: 200, text: "ok\n" }),
-    "/readyz": () => this.#readiness(),
-    "/metrics": async () => {
-      const text = this.#metrics.text() + (await this.moreMetrics());
-      return { code: 200, text, type: this.#metrics.contentType };
-    },
-  };
 
-  private constructor() {
+  private constructor(secret: string) {
+    const paths: Paths = {
+      [`${secret}/healthz`]: () => ALIVE,
+      [`${secret}/readyz`]: () => this.#readiness(),
+      [`${secret}/metrics`]: async () => {
+        const text = this.#metrics.text() + (await this.moreMetrics());
+        return { code: 200, text, type: this.#metrics.contentType };
+      },
+      ...(secret === "" ? {} : { [`${secret}/status`]: () => this.#status() }),
+    };
     const asking = new WeakSet<Socket>();
     // Every client is a stranger here, so no connection is released.
     const room = new WaitingRoom({
@@ -62,14 +88,19 @@ export class HealthServer {
       // The connection ends after the first answer.
       if (asking.has(request.socket)) return;
       asking.add(request.socket);
-      void this.#answer(request, response);
+      // An idle connection would take the place of another one.
+      response.setHeader("connection", "close");
+      void respond(paths, request, response);
     });
     this.#server.on("connection", (socket: Socket) => room.enter(socket));
   }
 
-  /** Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. */
-  static async listen(text: string): Promise<HealthServer> {
-    const health = new HealthServer();
+  /**
+   * Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. With `secret`, all paths begin with it,
+   * and `/status` has the status of the member.
+   */
+  static async listen(text: string, secret = ""): Promise<HealthServer> {
+    const health = new HealthServer(secret);
     const address = parseAddress(text);
     await new Promise<void>((resolve, reject) => {
       health.#server.once("error", (error) => {
@@ -94,21 +125,10 @@ export class HealthServer {
     this.#server.closeAllConnections();
   }
 
-  async #answer({ method, url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
-    const path = Object.hasOwn(this.#paths, url) ? this.#paths[url] : undefined;
-    // An idle connection would take the place of another one.
-    response.setHeader("connection", "close");
-    if (path !== undefined && method !== "GET") response.setHeader("allow", "GET");
-    const {
-      code,
-      text,
-      type = "text/plain; charset=utf-8",
-    }: Answer = path === undefined
-      ? { code: 404, text: "not found\n" }
-      : method === "GET"
-        ? await path()
-        : { code: 405, text: "only GET is allowed\n" };
-    response.writeHead(code, { "content-type": type }).end(text);
+  async #status(): Promise<Answer> {
+    const member = await this.member?.catch(() => undefined);
+    if (member === undefined) return { code: 503, text: "the member has not started\n" };
+    return { code: 200, text: JSON.stringify(member.status()), type: "application/json" };
   }
 
   async #readiness(): Promise<Answer> {

@@ -1,10 +1,10 @@
 /** Replaces the data in the most recent folder of a lost cluster by that of a new cluster. */
 
-import { Survivor } from "../../admin/index.ts";
-import { isRaftError, RaftError } from "../../errors.ts";
-import { STORE_NAME } from "../../kv/index.ts";
-import { fileStorage } from "../../storage/index.ts";
-import { finishReplacement, hasData, replaceData, storeIn } from "./data-folder.ts";
+import { Survivor } from "../admin/index.ts";
+import { isRaftError, RaftError } from "../errors.ts";
+import { STORE_NAME } from "../kv/index.ts";
+import { fileStorage } from "../storage/index.ts";
+import { finishReplacement, hasData, replaceData, storeIn } from "../embed/data-folder.ts";
 
 export interface RecoverOptions {
   /** The members that are left. */

@@ -1,0 +1,114 @@
+/** Runs a member of the key-value store from its start to its end. `quorate node` and `embed` both use this. */
+
+import { pathToFileURL } from "node:url";
+import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { Storage } from "../interfaces/storage.ts";
+import type { Transport } from "../interfaces/transport.ts";
+import { kvStore } from "../kv/index.ts";
+import type { KvStoreOptions } from "../kv/index.ts";
+import { queueMetrics } from "../metrics/index.ts";
+import { RaftNode } from "../node/node.ts";
+import type { MemberOptions } from "../node/options.ts";
+import { fileStorage } from "../storage/file-storage.ts";
+import type { FileStorageOptions } from "../storage/file-storage.ts";
+import { assertNotHalfReplaced, storeIn } from "./data-folder.ts";
+import type { HealthServer } from "./health-server.ts";
+
+/** Machines, or the URL or the path of a module that exports them. */
+export type Machines = string | readonly unknown[];
+
+export interface MemberSettings {
+  /** The data folder, or a storage for the log. With a storage, the state is in memory. */
+  readonly data: string | Storage;
+  readonly storage: FileStorageOptions;
+  readonly machines: Machines | undefined;
+  readonly store?: Omit<KvStoreOptions, "tables" | "machines">;
+  readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
+}
+
+/** A running member of the store. */
+export type Member = Pick<RaftNode, "on" | "status">;
+
+/** The connections of a member with its process. */
+export interface MemberHost {
+  readonly transport: Transport;
+  /** The address on which the transport listens, if it is not that of the member. */
+  readonly listen: string | undefined;
+  /** Resolves when the member must stop. */
+  readonly stopping: Promise<unknown>;
+  readonly logger: Logger;
+  readonly health: HealthServer | undefined;
+  readonly onStarted: (member: Member) => void;
+}
+
+/** Resolves when the member was stopped. Rejects with the error that stopped it. */
+export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
+  const { transport, stopping, logger, health } = host;
+  const { data, member: options } = settings;
+  const machines = await load(settings.machines);
+  const store = { ...settings.store, ...(machines && { machines }) };
+  if (typeof data === "string") assertNotHalfReplaced(data);
+  const starting = RaftNode.start({
+    ...options,
+    ...(typeof data === "string" ? storeIn(data, store) : kvStore(store)),
+    storage: typeof data === "string" ? fileStorage(data, settings.storage) : data,
+    transport,
+    logger,
+  });
+  if (health !== undefined) health.member = starting;
+  // A start cannot be cancelled, and may wait for a name lookup.
+  const member = await Promise.race([starting, stopping.then(() => undefined)]);
+  if (member === undefined) {
+    starting.then((late) => late.stop()).catch(() => undefined);
+    return;
+  }
+  if (health !== undefined) health.moreMetrics = () => queueMetrics(member).catch(() => "");
+  // The event "stopped" has the same error.
+  member.on("error", () => undefined);
+  member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
+  member.on("leader", (leader) => {
+    if (leader !== undefined && leader.id !== options.id) logger.info(`follows ${leader.id}`);
+  });
+  const place = typeof data === "string" ? `, data in ${data}` : "";
+  logger.info(`listens on ${host.listen ?? options.address}${place}`);
+  host.onStarted(member);
+
+  void stopping.then(() => member.stop());
+  const failure = await new Promise<RaftError | undefined>((resolve) => {
+    member.once("stopped", resolve);
+  });
+  if (failure !== undefined) throw failure;
+  logger.info("stopped");
+}
+
+/** Returns the URL of a module. A path is relative to the working directory. */
+export function moduleUrl(module: string | URL): string {
+  return (
+    typeof module === "string" && !module.startsWith("file:") ? pathToFileURL(module) : module
+  ).toString();
+}
+
+/** Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
+async function load(machines: Machines | undefined): Promise<readonly unknown[] | undefined> {
+  if (typeof machines !== "string") return machines;
+  const url = moduleUrl(machines);
+  const exported = (await import(url).catch((cause: unknown) => {
+    const advice = isRaftError(cause) ? "" : adviceFor(cause);
+    const text = `cannot load the machines in ${url}: ${messageOf(cause)}${advice}`;
+    throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
+  })) as Readonly<Record<string, unknown>>;
+  const found = Object.values(exported);
+  if (found.length > 0) return found;
+  const text = `${url} exports no machine: export the result of defineMachine`;
+  throw new RaftError("RAFT_INVALID_OPTION", text);
+}
+
+function adviceFor(error: unknown): string {
+  const code = error instanceof Error && "code" in error ? error.code : undefined;
+  if (code === "ERR_MODULE_NOT_FOUND")
+    return ". Name the file that Node runs: the .js file after tsc, the .ts file with type stripping. In a bundle or a test, pass a list of machines with thread: false";
+  if (code === "ERR_UNKNOWN_FILE_EXTENSION")
+    return ". This version of Node does not run TypeScript: name the compiled file, install tsx, or pass a list of machines with thread: false";
+  return "";
+}

@@ -1,0 +1,15 @@
+/** A logger for standard error and files. */
+
+import type { Logger } from "../interfaces/logger.ts";
+
+/** Returns a logger that writes one line per message, with the time and the name of a member. */
+export function lineLogger(id: string, write: (line: string) => void): Logger {
+  const log = (level: string, message: string): void =>
+    // oxlint-disable-next-line no-restricted-globals -- People compare this time with other logs.
+    write(`${new Date().toISOString()} ${id} ${level} ${message}\n`);
+  return {
+    info: (message) => log("info ", message),
+    warn: (message) => log("warn ", message),
+    error: (message) => log("error", message),
+  };
+}
