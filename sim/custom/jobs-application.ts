@@ -1,5 +1,6 @@
 /** Runs the handlers and the workload of a user of `quorate/sim` with the key-value store. */
 
+import { fromStored } from "../../src/kv/protocol/values.ts";
 import { messageOf } from "../../src/errors.ts";
 import type {
   Application,
@@ -97,7 +98,7 @@ export class JobsApplication implements Application {
       keys: new Map(
         store.keys.flatMap((key) => {
           const found = store.at(key, lastIndex);
-          return found === undefined ? [] : [[key, found.value] as const];
+          return found === undefined ? [] : [[key, fromStored(found.value)] as const];
         }),
       ),
       deadLetters: store.jobs.jobs

@@ -149,13 +149,13 @@ function resultOfRead({ index, value, modifiedIndex }: KvRead): Result {
   return { status: "ok", previous, index };
 }
 
-function foundOf(previous: VersionedValue | undefined): Found {
+function foundOf(previous: VersionedValue<KvValue> | undefined): Found {
   return { value: optionalValueOf(previous?.value), index: previous?.index };
 }
 
 function optionalValueOf(value: KvValue | undefined): HistoryValue | undefined {
-  if (value instanceof Uint8Array) throw new TypeError("histories cannot contain bytes");
-  return value;
+  if (value === undefined || typeof value === "string" || typeof value === "number") return value;
+  throw new TypeError("histories can only contain strings and numbers");
 }
 
 /** A lease read must be as current as a linearizable one. */

@@ -4,7 +4,7 @@
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
 
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { MachineChecks } from "./machine-checks.ts";
@@ -99,7 +99,7 @@ export class JobChecks {
     return jobs.find((job) => job.queue === QUEUE && job.id === id);
   }
 
-  #valueOf(key: string): KvValue | undefined {
+  #valueOf(key: string): StoredValue | undefined {
     const { store, lastIndex } = this.#machines.model;
     return store.at(key, lastIndex)?.value;
   }

@@ -18,8 +18,8 @@ import type {
   TransactionOperation,
 } from "../../src/kv/protocol/transactions.ts";
 import { refusalOf } from "../../src/kv/machine/transactions.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import { lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
@@ -29,7 +29,7 @@ import { NaiveSchedules } from "./naive-schedules.ts";
 /** The value of a key from `index` on. `undefined` if the key was deleted. */
 interface Version {
   readonly index: LogIndex;
-  readonly value: KvValue | undefined;
+  readonly value: StoredValue | undefined;
 }
 
 /** The last cluster time at which a key exists, or the lease to which it belongs. */
@@ -316,7 +316,7 @@ function outcomeOf(
     case "append": {
       const value = before === undefined ? operation.value : joined(before.value, operation.value);
       if (value === undefined) return { status: "wrong-type", value };
-      if (value.length > MAX_VALUE_LENGTH) return { status: "too-large", value: undefined };
+      if (lengthOf(value) > MAX_VALUE_LENGTH) return { status: "too-large", value: undefined };
       return { status: "ok", value };
     }
     case "increment": {
@@ -332,7 +332,7 @@ function outcomeOf(
 }
 
 /** Returns `undefined` if the values have different types or are numbers. */
-function joined(left: KvValue, right: string | Uint8Array): string | Uint8Array | undefined {
+function joined(left: StoredValue, right: string | Uint8Array): string | Uint8Array | undefined {
   if (typeof left === "string" && typeof right === "string") return left + right;
   if (left instanceof Uint8Array && right instanceof Uint8Array)
     return Buffer.concat([left, right]);

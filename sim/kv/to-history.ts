@@ -1,7 +1,7 @@
 /** Converts the operations of a run and the executed commands to the format of the history checkers. */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../history/history.ts";
@@ -120,6 +120,7 @@ function statusFrom(status: string | undefined): ResultStatus {
   return status === "mismatch" || status === "wrong-type" || status === "too-large" ? status : "ok";
 }
 
-function plainValue(value: KvValue): HistoryValue {
-  return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : value;
+function plainValue(value: StoredValue): HistoryValue {
+  if (typeof value !== "object") return value;
+  return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : value.json;
 }

@@ -1,6 +1,7 @@
 /** Answers the requests of the page, except for its files and events. The page can send anything, so everything is checked. */
 
 import { isRaftError, messageOf } from "../errors.ts";
+import { valueFromJson, valueToJson } from "../kv/index.ts";
 import type { Expectation, KvClient, KvValue } from "../kv/index.ts";
 import { readJobs } from "./lists.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
@@ -87,7 +88,8 @@ function keyChangeFrom(body: unknown): KeyChange | undefined {
   if (index !== undefined && !Number.isSafeInteger(index)) return undefined;
   const known = { key, index: index as number | undefined };
   if (value === undefined) return { ...known, value: undefined };
-  const isValue = (type === "text" || type === "number") && typeof text === "string";
+  const isValue =
+    (type === "text" || type === "number" || type === "json") && typeof text === "string";
   return isValue ? { ...known, value: { type, text } } : undefined;
 }
 
@@ -120,11 +122,12 @@ async function changeKey(
   client: KvClient,
   { key, value, index }: KeyChange,
 ): Promise<string | undefined> {
-  const number = value?.type === "number" ? Number(value.text) : 0;
-  if (value?.type === "number" && (value.text.trim() === "" || !Number.isFinite(number)))
-    return `Nothing was changed: ${JSON.stringify(value.text)} is not a number.`;
+  const next = value === undefined ? undefined : valueIn(value);
+  if (value !== undefined && next === undefined) {
+    const wanted = value.type === "number" ? "a number" : "JSON";
+    return `Nothing was changed: ${JSON.stringify(value.text)} is not ${wanted}.`;
+  }
   const expected: Expectation = index === undefined ? { type: "absent" } : { type: "index", index };
-  const next = value?.type === "number" ? number : value?.text;
   const { status } = await client.compareAndSet(key, expected, next);
   if (status === "ok") return undefined;
   return index === undefined
@@ -132,9 +135,25 @@ async function changeKey(
     : "Nothing was changed: another client has written the key in the meantime.";
 }
 
+/** Returns `undefined` if the text does not have its type. */
+function valueIn({ type, text }: NonNullable<KeyChange["value"]>): KvValue | undefined {
+  if (type === "text") return text;
+  if (type === "number")
+    return text.trim() !== "" && Number.isFinite(Number(text)) ? Number(text) : undefined;
+  try {
+    return valueFromJson(text);
+  } catch {
+    return undefined;
+  }
+}
+
 function shownKey(key: string, value: KvValue, index: number, maxLength: number): ShownKey {
   if (typeof value === "number")
     return { key, type: "number", text: String(value), length: 8, index };
+  if (typeof value !== "string" && !(value instanceof Uint8Array)) {
+    const json = valueToJson(value);
+    return { key, type: "json", text: json.slice(0, maxLength), length: json.length, index };
+  }
   const { length } = value;
   if (typeof value === "string")
     return { key, type: "text", text: value.slice(0, maxLength), length, index };

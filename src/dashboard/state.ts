@@ -166,7 +166,7 @@ export interface DashboardState {
 /** A key as the page shows it. */
 export interface ShownKey {
   readonly key: string;
-  readonly type: "text" | "number" | "bytes";
+  readonly type: "text" | "number" | "json" | "bytes";
   /** The beginning of the value. Bytes are in hexadecimal. */
   readonly text: string;
   /** Length of the whole value in characters or bytes. */
@@ -184,7 +184,7 @@ export interface KeyPage {
 export interface KeyChange {
   readonly key: string;
   /** `undefined` deletes the key. */
-  readonly value: { readonly type: "text" | "number"; readonly text: string } | undefined;
+  readonly value: { readonly type: "text" | "number" | "json"; readonly text: string } | undefined;
   /** The log index of the write that the user has seen, or `undefined` if the key must not exist. */
   readonly index: number | undefined;
 }

@@ -1,5 +1,10 @@
 /** Exports of `quorate/kv`. */
 
+import type * as changes from "./protocol/changes.ts";
+import type * as keys from "./protocol/keys.ts";
+import type * as results from "./protocol/results.ts";
+import type { KvValue } from "./protocol/values.ts";
+
 export { KvClient } from "./client/client.ts";
 export type { KvClientOptions } from "./client/client.ts";
 export type {
@@ -21,20 +26,36 @@ export type {
   NewMember,
 } from "../interfaces/members.ts";
 
-export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH } from "./protocol/values.ts";
+export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./protocol/values.ts";
+export { dataIn as valueFromJson } from "./protocol/plain-data.ts";
 export { MAX_KEY_TTL_MS } from "./protocol/keys.ts";
 export { MAX_DEAD_LETTERS } from "./protocol/jobs.ts";
 export { MAX_TRANSACTION_ITEMS } from "./protocol/transactions.ts";
 export type { TransactionClient } from "./client/transactions.ts";
-export type { KvValue } from "./protocol/values.ts";
-export type { Condition, Expectation, Expiry, KvOperation } from "./protocol/keys.ts";
+export type { KvValue, Plain } from "./protocol/values.ts";
+export type { Expiry } from "./protocol/keys.ts";
 export type { KvQuery, RangeOptions } from "./protocol/keys.ts";
-export type { KvAnswer, KvEntry, KvOperationResult, VersionedValue } from "./protocol/results.ts";
+export type { KvAnswer } from "./protocol/results.ts";
 export type { KvResult } from "./protocol/commands.ts";
+
+// Inside the store, these types hold encoded values by default.
+/** Requires that a key has the expected state. */
+export type Condition<Value = KvValue> = keys.Condition<Value>;
+/** The expected state of a key: it does not exist, has this value, or was last written at this log index of the same cluster. */
+export type Expectation<Value = KvValue> = keys.Expectation<Value>;
+/** An operation on a single key. */
+export type KvOperation<Value = KvValue> = keys.KvOperation<Value>;
+/** The result of an operation on a single key. */
+export type KvOperationResult<Value = KvValue> = results.KvOperationResult<Value>;
+/** A value and the log index of the command that wrote it. */
+export type VersionedValue<Value = KvValue> = results.VersionedValue<Value>;
+/** A key with its value. */
+export type KvEntry<Value = KvValue> = results.KvEntry<Value>;
+/** A change of a key. */
+export type KvChange<Value = KvValue> = changes.KvChange<Value>;
 
 export type { CacheOptions, KvCache } from "./client/cache.ts";
 export type { KvEvent } from "./client/watch.ts";
-export type { KvChange } from "./protocol/changes.ts";
 export type { WatchOptions } from "./client/watch.ts";
 
 export type { JobHandler, KvJob } from "./client/jobs/attempt.ts";
@@ -45,7 +66,9 @@ export type {
   KvJobOperation,
   KvPublish,
   MessageOptions,
-} from "./client/jobs/operations.ts";
+  QueueDefinition,
+} from "./protocol/new-jobs.ts";
+export { defineQueue } from "./protocol/new-jobs.ts";
 export type { JobPriority } from "./protocol/job-operations.ts";
 export type {
   EnqueueOptions,

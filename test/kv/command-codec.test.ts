@@ -264,8 +264,11 @@ test.each<[problem: string, command: object]>([
   ["a key must be a non-empty string, not undefined", { type: "get" }],
   ['a key must be a non-empty string, not ""', { ...get, key: "" }],
   ["a key must have at most 1024 characters, not 1025", { ...get, key: "k".repeat(1_025) }],
-  ["a value must be a string, a number or bytes, not undefined", { ...fullPut, value: undefined }],
-  ["a value must be a string, a number or bytes, not true", { ...fullPut, value: true }],
+  [
+    "a value must be a string, a number, bytes or JSON, not undefined",
+    { ...fullPut, value: undefined },
+  ],
+  ["a value must be a string, a number, bytes or JSON, not true", { ...fullPut, value: true }],
   ["a value must have at most 1048576 bytes", { ...fullPut, value: new Uint8Array(2 ** 20 + 1) }],
   ["a number must be finite, not NaN", { ...fullPut, value: NaN }],
   ["a number must be finite, not Infinity", { ...fullPut, value: Infinity }],

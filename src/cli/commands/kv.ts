@@ -1,7 +1,7 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
 import type { Command } from "commander";
-import { KvClient, MAX_KEY_TTL_MS } from "../../kv/index.ts";
+import { KvClient, MAX_KEY_TTL_MS, valueFromJson, valueToJson } from "../../kv/index.ts";
 import type {
   Expectation,
   KvEvent,
@@ -19,6 +19,7 @@ import { abortOn, print } from "../terminal.ts";
 /** Options of the actions that write a value. */
 interface WriteFlags {
   readonly number?: true;
+  readonly data?: true;
   readonly ttl?: number;
   readonly delete?: true;
   readonly expect?: string;
@@ -28,6 +29,7 @@ interface WriteFlags {
 
 const LOCAL = "read what the responding member has applied, which may be out of date";
 const NUMBER = "the value is a number";
+const DATA = "the value is JSON: an object, an array, true, false or null";
 const TTL = "the key expires after this time in milliseconds; without it, the key is permanent";
 
 export function kv(command: Command): void {
@@ -47,6 +49,7 @@ find out whether the write was applied, it says so. Put a key or a value that be
     .command("put <KEY> <VALUE>")
     .description("set the value")
     .option("--number", NUMBER)
+    .option("--data", DATA)
     .addOption(ttl)
     .action((key, text, flags) =>
       run(async (client) =>
@@ -69,6 +72,7 @@ find out whether the write was applied, it says so. Put a key or a value that be
     )
     .option("--delete", "remove the key instead of setting a VALUE")
     .option("--number", NUMBER)
+    .option("--data", DATA)
     .addOption(ttl)
     .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
   parent
@@ -204,6 +208,7 @@ function expectationFrom(options: WriteFlags): Expectation {
 }
 
 function valueFrom(text: string, options: WriteFlags): KvValue {
+  if (options.data === true) return dataFrom(text);
   if (options.number !== true) return text;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value))
@@ -218,17 +223,26 @@ function valueFrom(text: string, options: WriteFlags): KvValue {
   return value;
 }
 
+function dataFrom(text: string): KvValue {
+  try {
+    return valueFromJson(text);
+  } catch {
+    throw new UsageError(`with --data, the value must be JSON, got ${JSON.stringify(text)}`);
+  }
+}
+
 function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable" | "local" } {
   return { consistency: isLocal ? "local" : "linearizable" };
 }
 
 function textOf(value: KvValue): string {
-  return value instanceof Uint8Array ? Buffer.from(value).toString("base64") : String(value);
+  if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
+  return typeof value === "string" ? value : valueToJson(value);
 }
 
-/** Converts a value to JSON. Bytes become text in base64. */
+/** Converts a value to JSON. Bytes become `{"$bytes":"BASE64"}`, which `--data` accepts. */
 function jsonOf(value: KvValue): unknown {
-  return value instanceof Uint8Array ? { base64: textOf(value) } : value;
+  return JSON.parse(valueToJson(value));
 }
 
 function versionedJson(found: VersionedValue | undefined): object | null {

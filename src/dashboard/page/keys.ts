@@ -125,7 +125,7 @@ async function editKey(key: string | undefined, mayChange: boolean): Promise<voi
   find("#editor-key").hidden = key !== undefined;
   keyInput.value = key ?? "";
   find("#editor-type").hidden = !isEditable;
-  typeInput.value = shown?.type === "number" ? "number" : "text";
+  typeInput.value = shown === undefined || isBytes ? "text" : shown.type;
   valueInput.value = shown?.text ?? "";
   valueInput.readOnly = !isEditable;
   saveButton.hidden = !isEditable;

@@ -156,7 +156,7 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
     this.#position = position;
   }
 
-  #change(changes: readonly KvChange[]): void {
+  #change(changes: readonly KvChange<KvValue>[]): void {
     for (const { type, key, value } of changes) {
       if (type === "put") this.#values.set(key, value);
       else this.#values.delete(key);

@@ -9,12 +9,14 @@ import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
 import type { RemoteStatus } from "../../protocol/status.ts";
 import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
+import { orReject } from "../../util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { QueueStatus } from "../protocol/jobs.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
-import type { KvValue } from "../protocol/values.ts";
+import { fromStored } from "../protocol/values.ts";
+import type { Plain } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { storeCalls } from "./calls.ts";
@@ -23,17 +25,20 @@ import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions } from "./jobs/cron.ts";
-import { JobIds } from "./jobs/operations.ts";
+import { JobIds } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import type { KvDeadLetter } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
   changeFrom,
+  decoded,
   numberIn,
   putRules,
   readKey,
+  storedOperation,
   transactionCommand,
+  transactionFrom,
   writeFrom,
   writeRules,
 } from "./keys.ts";
@@ -130,8 +135,9 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the value of a key. */
-  get(key: string, options?: ReadCallOptions): Promise<KvRead> {
-    return readKey(this.#store, key, options);
+  async get(key: string, options?: ReadCallOptions): Promise<KvRead> {
+    const { index, value, modifiedIndex } = await readKey(this.#store, key, options);
+    return { index, value: value === undefined ? undefined : fromStored(value), modifiedIndex };
   }
 
   /**
@@ -140,14 +146,18 @@ export class KvClient implements AsyncDisposable {
    */
   async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange> {
     const { index, answer } = await this.#store.ask(rangeQuery(range), options);
-    return { index, entries: answer.entries, more: answer.more };
+    return { index, entries: answer.entries.map(decoded), more: answer.more };
   }
 
   /**
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
    * `RAFT_LOST` if the lease has ended.
    */
-  put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite> {
+  put<Value extends Plain<Value>>(
+    key: string,
+    value: Value,
+    options?: PutOptions,
+  ): Promise<KvWrite> {
     const put = { type: "put", key, value } as const;
     // Most calls have no options, and merging objects takes longer than the rest of this method.
     const operation = options === undefined ? put : { ...put, ...changeFrom(options) };
@@ -163,10 +173,10 @@ export class KvClient implements AsyncDisposable {
    * Sets the key to `value`, or deletes it if `value` is `undefined`, but only if its current state matches `expected`.
    * Otherwise `status` is `"mismatch"`, and `previous` is the current value. The key can expire as with `put`.
    */
-  compareAndSet(
+  compareAndSet<Expected extends Plain<Expected>, Value extends Plain<Value>>(
     key: string,
-    expected: Expectation,
-    value: KvValue | undefined,
+    expected: Expectation<Expected>,
+    value: Value | undefined,
     options?: PutOptions,
   ): Promise<KvWrite> {
     const operation = { key, expected, value, ...changeFrom(options) };
@@ -235,11 +245,8 @@ export class KvClient implements AsyncDisposable {
   ): Promise<unknown> {
     if (typeof transaction === "function")
       return runTransaction(this.#store, this.#ids, transaction, this.#calls.settings, options);
-    const { index, result } = await this.#store.call(
-      transactionCommand(transaction, this.#ids),
-      options,
-    );
-    return { index, ...result };
+    const command = transactionCommand(transaction, this.#ids);
+    return transactionFrom(await this.#store.call(command, options));
   }
 
   /**
@@ -475,10 +482,12 @@ export class KvClient implements AsyncDisposable {
   }
 
   #write(
-    operation: KvOperation,
+    operation: KvOperation<unknown>,
     options: CallOptions | undefined,
     rules: Rules = writeRules,
   ): Promise<KvWrite> {
-    return this.#store.call(operation, options, rules).then(writeFrom);
+    return orReject(() =>
+      this.#store.call(storedOperation(operation), options, rules).then(writeFrom),
+    );
   }
 }

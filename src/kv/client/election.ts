@@ -10,8 +10,8 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import { nameAfter } from "../protocol/locks.ts";
-import { valueFrom } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import { toStored } from "../protocol/values.ts";
+import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
 import { LeasedKey } from "./leases.ts";
 import type { ClientLeases } from "./leases.ts";
@@ -44,7 +44,7 @@ type Watch = (options: WatchOptions) => AsyncIterable<KvEvent>;
 
 const PREFIX = "_election/";
 
-const valueRule = ruleOf(valueFrom);
+const valueRule = ruleOf(toStored);
 
 /** An election, in which several clients are candidates and one of them leads. */
 export class KvElection {
@@ -52,7 +52,7 @@ export class KvElection {
   readonly #leases: ClientLeases;
   readonly #watch: Watch;
   readonly #lock: LockOfClient;
-  readonly #value: KvValue;
+  readonly #value: StoredValue;
 
   /** Use `KvClient.election` instead. Throws `RAFT_INVALID_OPTION`. */
   constructor(
@@ -68,7 +68,7 @@ export class KvElection {
     this.#leases = leases;
     this.#watch = watch;
     this.#lock = { name: `${PREFIX}${name}`, mode: "write", permits: undefined };
-    this.#value = options.value ?? hostname();
+    this.#value = toStored(options.value === undefined ? hostname() : options.value);
   }
 
   /**

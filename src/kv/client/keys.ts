@@ -14,19 +14,21 @@ import {
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
-import type { Change, Condition, Expiry, KvOperation } from "../protocol/keys.ts";
+import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
 import type {
   KvEntry,
   KvOperationResult,
   KvTransactionResult,
+  OperationResult,
   VersionedValue,
 } from "../protocol/results.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
-import type { KvValue } from "../protocol/values.ts";
+import { fromStored, isTextOrBytes, toStored } from "../protocol/values.ts";
+import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
 import type { Refusal, StoreCalls } from "./calls.ts";
-import { jobOperation } from "./jobs/operations.ts";
-import type { JobIds, KvJobOperation } from "./jobs/operations.ts";
+import { jobOperation, orInvalid } from "../protocol/new-jobs.ts";
+import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
 
 /** Options for a single write. */
 export interface WriteOptions extends CallOptions {
@@ -41,17 +43,17 @@ export interface WriteOptions extends CallOptions {
 export interface PutOptions extends WriteOptions, Expiry {}
 
 /** The result of `get`. */
-export interface KvRead {
+export interface KvRead<Value = KvValue> {
   /** The result reflects all writes up to this log index. */
   readonly index: LogIndex;
   /** `undefined` if the key does not exist. */
-  readonly value: KvValue | undefined;
+  readonly value: Value | undefined;
   /** Log index of the key's last write, or `undefined` if the key does not exist. */
   readonly modifiedIndex: LogIndex | undefined;
 }
 
 /** The result of a write. */
-export interface KvWrite extends Pick<KvOperationResult, "previous"> {
+export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>, "previous"> {
   /** Log index of the write. */
   readonly index: LogIndex;
   /** `"ok"`, or the reason why the write has changed nothing. */
@@ -67,25 +69,25 @@ export interface KvIncrement extends KvWrite {
 /** Several operations that take effect together or not at all. */
 export interface Transaction {
   /** Conditions for `then`. All of them see the state before the transaction. Default: none. */
-  readonly when?: readonly Condition[] | undefined;
+  readonly when?: readonly Condition<KvValue>[] | undefined;
   /** Executed in order if all conditions hold. Each operation sees the effects of those before it. */
-  readonly then: readonly (KvOperation | KvJobOperation)[];
+  readonly then: readonly (KvOperation<KvValue> | KvJobOperation)[];
   /** Executed in the same way if a condition does not hold. Default: none. */
-  readonly else?: readonly (KvOperation | KvJobOperation)[] | undefined;
+  readonly else?: readonly (KvOperation<KvValue> | KvJobOperation)[] | undefined;
 }
 
 /** The result of `transaction`, if it was called with lists of operations. */
-export type KvTransaction = KvTransactionResult & {
+export type KvTransaction = KvTransactionResult<KvValue> & {
   /** Log index of the transaction. */
   readonly index: LogIndex;
 };
 
 /** The result of `range`. */
-export interface KvRange {
+export interface KvRange<Value = KvValue> {
   /** The result reflects all writes up to this log index. */
   readonly index: LogIndex;
   /** The keys and their values, in the requested order. */
-  readonly entries: readonly KvEntry[];
+  readonly entries: readonly KvEntry<Value>[];
   /**
    * Whether the range contains more keys than the result: because of `limit`, or because the result would exceed about
    * 256 KiB. To continue, call `range` again with the last key followed by `"\0"` as `start`, or in reverse order with
@@ -110,7 +112,48 @@ export function changeFrom(options: PutOptions | undefined): Change & Expiry {
 export function writeFrom({ index, result }: Applied<KvOperationResult>): KvWrite {
   const { status, previous } = result;
   if (isRefusal(status)) throw refusalError(status);
-  return { index, status, previous };
+  return { index, status, previous: previous && decoded(previous) };
+}
+
+/** Converts the result of a transaction. */
+export function transactionFrom({ index, result }: Applied<KvTransactionResult>): KvTransaction {
+  if (result.status === "aborted") return { index, ...result, cause: resultFrom(result.cause) };
+  const results = result.results.map(resultFrom);
+  if (result.status === "committed") return { index, ...result, results };
+  return { index, ...result, results, current: result.current && decoded(result.current) };
+}
+
+function resultFrom(result: OperationResult): OperationResult<KvValue> {
+  const { status, previous } = result;
+  return previous === undefined ? { status, previous } : { status, previous: decoded(previous) };
+}
+
+/** Converts the value of an entry, a change or a result to the data of the application. */
+export function decoded<Item extends VersionedValue>(
+  item: Item,
+): Omit<Item, "value"> & { readonly value: KvValue } {
+  return { ...item, value: fromStored(item.value) };
+}
+
+/** Converts data for a command that is encoded at once. Throws `RAFT_INVALID_COMMAND`. */
+export function stored(data: unknown): StoredValue {
+  // `encodeCommand` checks and copies these.
+  if (isTextOrBytes(data) || typeof data === "number") return data;
+  return orInvalid(() => toStored(data));
+}
+
+/** Converts the values in an operation. `encodeCommand` refuses all that is malformed. */
+export function storedOperation(operation: KvOperation<unknown>): KvOperation {
+  if (!isObject(operation)) return operation as never;
+  if (operation.type === "put") return { ...operation, value: stored(operation.value) };
+  if (operation.type !== "compare-and-set") return operation;
+  const value = operation.value === undefined ? undefined : stored(operation.value);
+  return { ...operation, expected: storedExpectation(operation.expected), value };
+}
+
+function storedExpectation(expected: Expectation<unknown>): Expectation {
+  if (!isObject(expected) || expected.type !== "value") return expected;
+  return { type: "value", value: stored(expected.value) };
 }
 
 /** Reads a key. */
@@ -118,12 +161,12 @@ export async function readKey(
   calls: StoreCalls,
   key: string,
   options: ReadCallOptions | undefined,
-): Promise<KvRead> {
+): Promise<KvRead<StoredValue>> {
   const { index, answer } = await calls.ask({ type: "get", key }, options);
   return { index, value: answer.found?.value, modifiedIndex: answer.found?.index };
 }
 
-export function numberIn(previous: VersionedValue | undefined): number {
+export function numberIn(previous: VersionedValue<KvValue> | undefined): number {
   return typeof previous?.value === "number" ? previous.value : 0;
 }
 
@@ -139,11 +182,21 @@ export function transactionCommand(transaction: Transaction, ids: JobIds): Trans
   if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
   const { when = [], then, else: otherwise = [] } = transaction;
   const converted = (operations: Transaction["then"]): TransactionCommand["then"] =>
-    operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : each));
-  return { type: "transaction", when, then: converted(then), else: converted(otherwise) };
+    operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : storedOperation(each)));
+  const conditions = when.map((each) =>
+    isObject(each)
+      ? { key: each.key, expected: storedExpectation(each.expected) }
+      : (each as never),
+  );
+  return {
+    type: "transaction",
+    when: conditions,
+    then: converted(then),
+    else: converted(otherwise),
+  };
 }
 
-function isForJobs(operation: KvOperation | KvJobOperation): operation is KvJobOperation {
+function isForJobs(operation: KvOperation<KvValue> | KvJobOperation): operation is KvJobOperation {
   // `encodeCommand` refuses items that are not objects.
   return isObject(operation) && isJobOperation(operation);
 }

@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../../interfaces/clock.ts";
 import type { Logger } from "../../interfaces/logger.ts";
 import { checkOptions } from "../../util/check-options.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
 import type { RaftErrorCode } from "../../errors.ts";
 import { callScope } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
@@ -439,7 +439,7 @@ export class LeasedKey {
    * Sets the value. Resolves when this has succeeded or the lease is lost. Never rejects. Gives up when `ending` has aborted, unless the
    * key may exist: only its log index allows to delete it.
    */
-  set(value: KvValue, ending: AbortSignal): Promise<void> {
+  set(value: StoredValue, ending: AbortSignal): Promise<void> {
     let mayExist = false;
     const put = async (signal: AbortSignal): Promise<void> => {
       try {

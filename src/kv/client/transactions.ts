@@ -18,12 +18,19 @@ import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
-import type { KvValue } from "../protocol/values.ts";
+import { fromStored } from "../protocol/values.ts";
+import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
-import { jobOperation, jobRules, messageRules } from "./jobs/operations.ts";
-import type { JobIds, JobOptions, MessageOptions } from "./jobs/operations.ts";
-import { readKey } from "./keys.ts";
+import { enqueueOperation, jobOperation, messageRules } from "../protocol/new-jobs.ts";
+import type {
+  AnyQueue,
+  JobIds,
+  JobOptions,
+  MessageOptions,
+  QueueDefinition,
+} from "../protocol/new-jobs.ts";
+import { readKey, stored } from "./keys.ts";
 import type { KvRead } from "./keys.ts";
 import { pause } from "../../util/scope.ts";
 
@@ -33,7 +40,7 @@ import { pause } from "../../util/scope.ts";
  */
 export interface TransactionWrites {
   /** Sets the value of a key. Without `ttlMs` and `lease`, the key becomes permanent. */
-  put(key: string, value: KvValue, expiry?: Expiry): void;
+  put<Value extends Plain<Value>>(key: string, value: Value, expiry?: Expiry): void;
   /** Deletes a key, if it exists. */
   delete(key: string): void;
   /** Appends to a string or to bytes, or creates the key. The writes fail if the value has another type or becomes too long. */
@@ -41,7 +48,11 @@ export interface TransactionWrites {
   /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. */
   increment(key: string, by?: number): void;
   /** Adds a job to a queue, like `KvQueue.enqueue`. */
-  enqueue(queue: string, data: unknown, options?: JobOptions): void;
+  enqueue<Data extends Plain<Data>>(
+    queue: QueueDefinition<Data> | string,
+    data: Data,
+    options?: JobOptions,
+  ): void;
   /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. */
   publish(topic: string, data: unknown, options?: MessageOptions): void;
 }
@@ -61,9 +72,9 @@ export class CollectedWrites implements TransactionWrites {
     this.#ids = ids;
   }
 
-  put(key: string, value: KvValue, expiry: Expiry = {}): void {
+  put(key: string, value: unknown, expiry: Expiry = {}): void {
     checkOptions(expiry, expiryRules);
-    this.#add({ type: "put", key, value, ttlMs: expiry.ttlMs, lease: expiry.lease });
+    this.#add({ type: "put", key, value: stored(value), ttlMs: expiry.ttlMs, lease: expiry.lease });
   }
 
   delete(key: string): void {
@@ -78,9 +89,8 @@ export class CollectedWrites implements TransactionWrites {
     this.#add({ type: "increment", key, by });
   }
 
-  enqueue(queue: string, data: unknown, options: JobOptions = {}): void {
-    checkOptions(options, jobRules);
-    this.#add(jobOperation({ ...options, type: "enqueue", queue, data }, this.#ids));
+  enqueue(queue: AnyQueue, data: unknown, options: JobOptions = {}): void {
+    this.#add(enqueueOperation(queue, data, options, this.#ids));
   }
 
   publish(topic: string, data: unknown, options: MessageOptions = {}): void {
@@ -194,16 +204,16 @@ class Attempt {
   /** The argument of the function. */
   readonly tx: TransactionClient;
   readonly #writes: CollectedWrites;
-  readonly #load: (key: string) => Promise<KvRead>;
+  readonly #load: (key: string) => Promise<KvRead<StoredValue>>;
   /** The first read of each key. Later ones return the same value. */
-  readonly #reads = new Map<string, Promise<KvValue | undefined>>();
+  readonly #reads = new Map<string, Promise<StoredValue | undefined>>();
   /** The conditions that the values of all finished reads are still current. */
   readonly #conditions: Condition[] = [];
   /** All these values were current at each log index from `#since` to `#until`. There is none if `#since` is higher. */
   #since: LogIndex = 0;
   #until: LogIndex = Infinity;
 
-  constructor(load: (key: string) => Promise<KvRead>, ids: JobIds) {
+  constructor(load: (key: string) => Promise<KvRead<StoredValue>>, ids: JobIds) {
     this.#load = load;
     this.#writes = new CollectedWrites(ids);
     this.tx = Object.assign(this.#writes, { get: async (key: string) => this.#get(key) });
@@ -226,10 +236,10 @@ class Attempt {
     const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
     let value = replacedAt === -1 ? await this.#read(key) : undefined;
     for (const write of writes.slice(Math.max(0, replacedAt))) value = valueAfter(write, value);
-    return value;
+    return value === undefined ? undefined : fromStored(value);
   }
 
-  #read(key: string): Promise<KvValue | undefined> {
+  #read(key: string): Promise<StoredValue | undefined> {
     const known = this.#reads.get(key);
     if (known !== undefined) return known;
     this.#writes.count();
@@ -253,7 +263,7 @@ function isChange(operation: TransactionOperation): operation is KeyChange {
 }
 
 /** Returns the value of a key after a write, as the members will compute it. Throws an error if they will refuse the write. */
-function valueAfter(write: KeyChange, value: KvValue | undefined): KvValue | undefined {
+function valueAfter(write: KeyChange, value: StoredValue | undefined): StoredValue | undefined {
   const change = changeBy(write, value === undefined ? undefined : { value, index: 0 });
   if (change.status === "ok") return change.value;
   throw failureOf(write, change.status);

@@ -18,7 +18,9 @@ import { changesFrom, prefixRule } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
 import { isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
+import { decoded } from "./keys.ts";
 
 /** Options for `watch`: either a `key` or a `prefix`, and when the watch begins and ends. */
 export type WatchOptions = (
@@ -74,7 +76,7 @@ async function* eventsOf(
 const PAGE_KEYS = 1000;
 
 /** The state of some keys, or their changes since the last event. */
-export interface KvEvent {
+export interface KvEvent<Value = KvValue> {
   readonly type: "state" | "changes";
   /** The event covers everything up to this log index. To continue from here, pass it to `watch` as `after`. */
   readonly index: LogIndex;
@@ -82,7 +84,7 @@ export interface KvEvent {
    * If this is the `state`, a `put` for each existing key, in the order of the keys. Otherwise the changes in log order; there are none
    * if only other keys have changed.
    */
-  readonly changes: readonly KvChange[];
+  readonly changes: readonly KvChange<Value>[];
 }
 
 /** A log index. It has no meaning in another timeline. */
@@ -141,11 +143,11 @@ export class ChangeReader {
 
   /** Returns `undefined` if changes were lost in the meantime. */
   async #tryState(options: CallOptions): Promise<Step | undefined> {
-    const found = new Map<string, KvChange>();
+    const found = new Map<string, KvChange<KvValue>>();
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
     for (;;) {
-      for (const entry of page.entries) found.set(entry.key, { type: "put", ...entry });
+      for (const entry of page.entries) found.set(entry.key, { type: "put", ...decoded(entry) });
       while (position.index < page.position.index) {
         const since: Step | undefined = await this.#changes(position, false, options);
         if (since === undefined) return undefined;
@@ -188,7 +190,10 @@ export class ChangeReader {
     const consistency = wait ? "lease" : "linearizable";
     const accept = (_: LogIndex, value: unknown): Step | undefined => {
       const found = changesFrom((value as ChangesAnswer).encoded);
-      return found && { event: { type: "changes", ...found }, position: this.#at(found.index) };
+      if (found === undefined) return undefined;
+      const changes = found.changes.map((each) => (each.type === "put" ? decoded(each) : each));
+      const event = { type: "changes", index: found.index, changes } as const;
+      return { event, position: this.#at(found.index) };
     };
     try {
       return await this.#calls.poll(query, accept, { ...options, consistency }, timeline);

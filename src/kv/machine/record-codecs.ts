@@ -4,7 +4,7 @@ import { decode, detached, encode } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import type { ValueCodec } from "../../interfaces/tables.ts";
 import type { VersionedValue } from "../protocol/results.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
 
 /** Returns the codec of a table whose records are plain data, with the names of their fields. */
 export function plainCodec<Value>(): ValueCodec<Value> {
@@ -15,7 +15,7 @@ export function plainCodec<Value>(): ValueCodec<Value> {
 export const versionedValueCodec: ValueCodec<VersionedValue> = {
   encode: ({ value, index }) => encode([value, index]),
   decode(bytes) {
-    const [value, index] = detached(decode(bytes) as [KvValue, LogIndex]);
+    const [value, index] = detached(decode(bytes) as [StoredValue, LogIndex]);
     return { value, index };
   },
 };

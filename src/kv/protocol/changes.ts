@@ -23,15 +23,15 @@ import {
 } from "../../codec/bytes.ts";
 import { integer, trueOrFalse } from "../../util/check-options.ts";
 import { malformed } from "../../codec/msgpack.ts";
-import { keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
-import type { KvValue } from "./values.ts";
+import { isStoredText, keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
+import type { StoredValue } from "./values.ts";
 
 /** A change of a key. */
-export type KvChange =
+export type KvChange<Value = StoredValue> =
   | {
       readonly type: "put";
       readonly key: string;
-      readonly value: KvValue;
+      readonly value: Value;
       /** Log index of the change. */
       readonly index: LogIndex;
     }
@@ -90,6 +90,7 @@ const NUMBER = 1;
 const BYTES = 2;
 const DELETE = 3;
 const EXPIRE = 4;
+const JSON_TEXT = 5;
 
 const INDEX_AT = 4;
 const CODE_AT = 12;
@@ -127,6 +128,7 @@ export function writeChange(bytes: Buffer, at: number, change: KvChange): number
   let end = keyEnd;
   if (typeof value === "string") end = writeText(bytes, keyEnd, value);
   else if (typeof value === "number") end = bytes.writeDoubleBE(value, keyEnd);
+  else if (isStoredText(value)) end = writeText(bytes, keyEnd, value.json);
   else if (value !== undefined) {
     bytes.set(value, keyEnd);
     end += value.length;
@@ -217,6 +219,8 @@ function readChange(reader: ByteReader): KvChange {
       return { type: "put", key, value: valueFrom(reader.double()), index };
     case BYTES:
       return { type: "put", key, value: new Uint8Array(reader.bytes(length)), index };
+    case JSON_TEXT:
+      return { type: "put", key, value: { json: reader.text(length) }, index };
     case DELETE:
       return { type: "delete", key, value: undefined, index };
     case EXPIRE:
@@ -241,11 +245,13 @@ function lastOfEach(changes: readonly KvChange[]): readonly KvChange[] {
 function codeOf({ type, value }: KvChange): number {
   if (type === "delete") return DELETE;
   if (type === "expire") return EXPIRE;
+  if (isStoredText(value)) return JSON_TEXT;
   return typeof value === "string" ? TEXT : typeof value === "number" ? NUMBER : BYTES;
 }
 
-function sizeOfValue(value: KvValue | undefined, sizeOfText: (text: string) => number): number {
+function sizeOfValue(value: StoredValue | undefined, sizeOfText: (text: string) => number): number {
   if (typeof value === "string") return sizeOfText(value);
+  if (isStoredText(value)) return sizeOfText(value.json);
   return typeof value === "number" ? NUMBER_BYTES : (value?.length ?? 0);
 }
 

@@ -29,7 +29,7 @@ import type { Bare, OperationResult } from "./results.ts";
 import { scheduleCommands } from "./schedules.ts";
 import { transactionCommands } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
-import { keyFrom, valueFrom } from "./values.ts";
+import { isTextOrBytes, keyFrom, valueFrom } from "./values.ts";
 
 /** The name of the state machine. It is in every data folder and every backup of the store, so it must never change. */
 export const STORE_NAME = "quorate/kv";
@@ -76,7 +76,7 @@ const commandRule = commandIn(commands);
 export function encodeCommand(given: KvCommand): Uint8Array {
   const [problem] = commandRule("the command", given);
   if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
-  if (given.type === "put" && typeof given.value !== "number" && !hasOptions(given))
+  if (given.type === "put" && isTextOrBytes(given.value) && !hasOptions(given))
     return encodePut(given.key, given.value);
   const packed = encode(pack(commandRule, given));
   const writer = new ByteWriter(1 + packed.length);

@@ -9,7 +9,7 @@ import { fields, ruleOf, variants } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { KvOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
-import type { KvValue } from "./values.ts";
+import type { StoredValue } from "./values.ts";
 
 /** Maximum lifetime of a key in milliseconds: 100 years. */
 export const MAX_KEY_TTL_MS: number = 100 * 365 * 24 * 60 * 60 * 1_000;
@@ -19,15 +19,15 @@ export const MAX_KEY_TTL_MS: number = 100 * 365 * 24 * 60 * 60 * 1_000;
  * index identifies a write only within one cluster: in another cluster, or after restoring a backup, a different write
  * can have the same index.
  */
-export type Expectation =
+export type Expectation<Value = StoredValue> =
   | { readonly type: "absent" }
-  | { readonly type: "value"; readonly value: KvValue }
+  | { readonly type: "value"; readonly value: Value }
   | { readonly type: "index"; readonly index: LogIndex };
 
 /** Requires that a key has the expected state. */
-export interface Condition {
+export interface Condition<Value = StoredValue> {
   readonly key: string;
-  readonly expected: Expectation;
+  readonly expected: Expectation<Value>;
 }
 
 /** Reads a key at this position of the log. This is only useful in a transaction: a `GetQuery` does not need the log. */
@@ -60,10 +60,10 @@ interface LeaseReference {
 }
 
 /** Sets the value of a key, whether it exists or not. Replaces its expiry. */
-interface PutOperation extends Change, Expiry {
+interface PutOperation<Value = StoredValue> extends Change, Expiry {
   readonly type: "put";
   readonly key: string;
-  readonly value: KvValue;
+  readonly value: Value;
 }
 
 /** Deletes a key. Succeeds even if the key does not exist. */
@@ -76,12 +76,12 @@ interface DeleteOperation extends Change {
  * Sets or deletes a key if its current state matches `expected`. Otherwise nothing changes, and the result contains the
  * current value. Replaces the expiry of the key. A key that is deleted must not have one.
  */
-interface CompareAndSetOperation extends Change, Expiry {
+interface CompareAndSetOperation<Value = StoredValue> extends Change, Expiry {
   readonly type: "compare-and-set";
   readonly key: string;
-  readonly expected: Expectation;
+  readonly expected: Expectation<Value>;
   /** `undefined` deletes the key. */
-  readonly value?: KvValue | undefined;
+  readonly value?: Value | undefined;
 }
 
 /** Appends to a string or to bytes. If the key does not exist, `value` becomes its value. Keeps the expiry of the key. */
@@ -99,11 +99,11 @@ interface IncrementOperation {
 }
 
 /** An operation on a single key. */
-export type KvOperation =
+export type KvOperation<Value = StoredValue> =
   | GetOperation
-  | PutOperation
+  | PutOperation<Value>
   | DeleteOperation
-  | CompareAndSetOperation
+  | CompareAndSetOperation<Value>
   | AppendOperation
   | IncrementOperation;
 

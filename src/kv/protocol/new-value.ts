@@ -2,12 +2,12 @@
 
 import type { Expectation, KvOperation } from "./keys.ts";
 import type { VersionedValue } from "./results.ts";
-import { MAX_VALUE_LENGTH } from "./values.ts";
-import type { KvValue } from "./values.ts";
+import { copyOf, lengthOf, MAX_VALUE_LENGTH, sameValue } from "./values.ts";
+import type { StoredValue } from "./values.ts";
 
 /** The new value of a key, or `undefined` if the key is deleted; or the reason why it does not change. */
 type ValueChange =
-  | { readonly status: "ok"; readonly value: KvValue | undefined }
+  | { readonly status: "ok"; readonly value: StoredValue | undefined }
   | { readonly status: "mismatch" | "wrong-type" | "too-large" };
 
 export function changeBy(
@@ -16,19 +16,19 @@ export function changeBy(
 ): ValueChange {
   switch (operation.type) {
     case "put":
-      return { status: "ok", value: copied(operation.value) };
+      return { status: "ok", value: copyOf(operation.value) };
     case "delete":
       return { status: "ok", value: undefined };
     case "compare-and-set": {
       const { expected, value } = operation;
       if (!meets(expected, previous)) return { status: "mismatch" };
-      return { status: "ok", value: value === undefined ? undefined : copied(value) };
+      return { status: "ok", value: value === undefined ? undefined : copyOf(value) };
     }
     case "append": {
       const { value } = operation;
-      const joined = previous === undefined ? copied(value) : join(previous.value, value);
+      const joined = previous === undefined ? copyOf(value) : join(previous.value, value);
       if (joined === undefined) return { status: "wrong-type" };
-      if (joined.length > MAX_VALUE_LENGTH) return { status: "too-large" };
+      if (lengthOf(joined) > MAX_VALUE_LENGTH) return { status: "too-large" };
       return { status: "ok", value: joined };
     }
     case "increment": {
@@ -40,34 +40,20 @@ export function changeBy(
   }
 }
 
-/** Copies bytes, because the value in a command is a view of the log entry. */
-function copied<Value extends KvValue>(value: Value): Value | Uint8Array {
-  // MessagePack does not keep the sign of 0, so the state has none.
-  if (value === 0) return 0 as Value;
-  return value instanceof Uint8Array ? new Uint8Array(value) : value;
-}
-
 /** Returns whether the key has the expected state. */
 export function meets(expected: Expectation, found: VersionedValue | undefined): boolean {
   switch (expected.type) {
     case "absent":
       return found === undefined;
     case "value":
-      return found !== undefined && equal(found.value, expected.value);
+      return found !== undefined && sameValue(found.value, expected.value);
     case "index":
       return found?.index === expected.index;
   }
 }
 
-function equal(left: KvValue, right: KvValue): boolean {
-  if (left instanceof Uint8Array && right instanceof Uint8Array) {
-    return Buffer.compare(left, right) === 0;
-  }
-  return left === right;
-}
-
 /** Concatenates two strings or two byte arrays. Returns `undefined` if the types differ. */
-function join(left: KvValue, right: string | Uint8Array): string | Uint8Array | undefined {
+function join(left: StoredValue, right: string | Uint8Array): string | Uint8Array | undefined {
   if (typeof left === "string" && typeof right === "string") return left + right;
   if (!(left instanceof Uint8Array) || !(right instanceof Uint8Array)) return undefined;
   const joined = new Uint8Array(left.length + right.length);

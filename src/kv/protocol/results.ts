@@ -1,14 +1,14 @@
 /** The results of commands and the answers to queries. */
 
 import type { LogIndex } from "../../core/types.ts";
-import type { KvValue } from "./values.ts";
+import type { StoredValue } from "./values.ts";
 
 /**
  * A value and the log index of the command that wrote it. The index is unique within the cluster, so it can serve as a
  * fencing token there.
  */
-export interface VersionedValue {
-  readonly value: KvValue;
+export interface VersionedValue<Value = StoredValue> {
+  readonly value: Value;
   readonly index: LogIndex;
 }
 
@@ -44,22 +44,23 @@ type StatusForJobs =
   | "not-found";
 
 /** The result of an operation on a single key. */
-export interface KvOperationResult {
+export interface KvOperationResult<Value = StoredValue> {
   readonly status: KeyStatus;
   /**
    * The value before the operation, or `undefined` if the key did not exist. A successful operation returns it only if
    * its option `previous` is set, except for `get` and `increment`, which always return it. `undefined` if a lease was the problem.
    */
-  readonly previous: VersionedValue | undefined;
+  readonly previous: VersionedValue<Value> | undefined;
 }
 
-/** The result of a command for jobs, if it differs from those of operations on keys. `previous` is always `undefined`. */
-interface KvJobResult extends Pick<KvOperationResult, "previous"> {
+/** The result of a command for jobs, if it differs from those of operations on keys. */
+interface KvJobResult {
   readonly status: StatusForJobs;
+  readonly previous: undefined;
 }
 
 /** The result of an operation, which can be a part of a transaction. */
-export type OperationResult = KvOperationResult | KvJobResult;
+export type OperationResult<Value = StoredValue> = KvOperationResult<Value> | KvJobResult;
 
 /** Returns whether an operation has succeeded. Otherwise, it has changed nothing. */
 export function hasSucceeded({ status }: OperationResult): boolean {
@@ -90,39 +91,40 @@ export const REFUSED = bare("refused");
 export const NOT_FOUND = bare("not-found");
 
 /** All conditions held, and the operations of `then` took effect. */
-interface KvCommitted {
+interface KvCommitted<Value = StoredValue> {
   readonly status: "committed";
   /** The result of each operation, in order. */
-  readonly results: readonly OperationResult[];
+  readonly results: readonly OperationResult<Value>[];
 }
 
 /** A condition did not hold, and the operations of `else` took effect. */
-export interface KvConflict {
+export interface KvConflict<Value = StoredValue> {
   readonly status: "conflict";
   /** Position of the first condition in `when` that did not hold, starting at 0. */
   readonly failedAt: number;
   /** The value of its key before the transaction, or `undefined` if the key did not exist. */
-  readonly current: VersionedValue | undefined;
+  readonly current: VersionedValue<Value> | undefined;
   /** The result of each operation of `else`, in order. */
-  readonly results: readonly OperationResult[];
+  readonly results: readonly OperationResult<Value>[];
 }
 
 /** An operation failed. Nothing has changed. */
-interface KvAborted {
+interface KvAborted<Value = StoredValue> {
   readonly status: "aborted";
   /** The list that contains the failed operation. */
   readonly branch: "then" | "else";
   /** Position of the failed operation in this list, starting at 0. */
   readonly failedAt: number;
   /** The result of the failed operation. */
-  readonly cause: OperationResult;
+  readonly cause: OperationResult<Value>;
 }
 
 /** The result of a transaction. */
-export type KvTransactionResult = KvCommitted | KvConflict | KvAborted;
+export type KvTransactionResult<Value = StoredValue> =
+  KvCommitted<Value> | KvConflict<Value> | KvAborted<Value>;
 
 /** A key with its value. */
-export interface KvEntry extends VersionedValue {
+export interface KvEntry<Value = StoredValue> extends VersionedValue<Value> {
   readonly key: string;
 }
 

@@ -1,18 +1,31 @@
 /** Keys and values: their types, their limits, and checks that clients and members use. */
 
-import { format, must } from "../../util/check-options.ts";
+import { format, isObject, must } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
+import { dataIn, textOf } from "./plain-data.ts";
+import type { KvValue } from "./plain-data.ts";
+
+export type { KvValue, Plain } from "./plain-data.ts";
 
 /**
- * A value of the store. Numbers must be finite. The empty string is a value, so it differs from a key that does not
- * exist.
+ * A value as commands, tables and results hold it. Strings, numbers and bytes stand for themselves. All other data is a text that members
+ * never parse, so they never hold an object of an application.
  */
-export type KvValue = string | number | Uint8Array;
+export type StoredValue = string | number | Uint8Array | StoredText;
+
+/** An array, an object, a boolean or `null`. This is an interface, so that the compiler does not take it for a `KvValue`. */
+interface StoredText {
+  /** See `plain-data.ts`. */
+  readonly json: string;
+}
 
 /** Maximum length of a key in UTF-16 code units. The minimum is 1. */
 export const MAX_KEY_LENGTH = 1024;
 
-/** Maximum length of a value, in bytes or UTF-16 code units. An `append` that would exceed it returns `too-large`. */
+/**
+ * Maximum length of a value, in bytes or UTF-16 code units. The length of an array or an object is that of its JSON text, with bytes in base64.
+ * An `append` that would exceed it returns `too-large`.
+ */
 export const MAX_VALUE_LENGTH: number = 1024 * 1024;
 
 /** Returns the key. Throws a `TypeError` if it is invalid. */
@@ -28,8 +41,51 @@ export function keyFrom(value: unknown): string {
   return wellFormed(value);
 }
 
-/** Returns the value. Throws a `TypeError` if it is invalid. */
-export function valueFrom(value: unknown): KvValue {
+const CANONICAL = { isSorted: true, maxLength: MAX_VALUE_LENGTH };
+
+/**
+ * Converts plain data to a value that shares nothing with it. The fields of objects are sorted, so equal data gives the same value, whatever
+ * the order of its fields. Throws a `TypeError` if the data is too large or not plain. Its message has the path, which begins with `name`.
+ */
+export function toStored(data: unknown, name: string = "value"): StoredValue {
+  if (typeof data === "string" || typeof data === "number") return valueFrom(data);
+  if (data instanceof Uint8Array) return copyOf(checkLength(data));
+  const json = textOf(name, data, CANONICAL);
+  if (json !== undefined) return { json };
+  throw new TypeError(`${name} must have at most ${MAX_VALUE_LENGTH} characters as JSON text`);
+}
+
+/** Reverses `toStored`. Each call returns a new copy, which the caller may change. */
+export function fromStored(stored: StoredValue): KvValue {
+  if (typeof stored !== "object") return stored;
+  return stored instanceof Uint8Array ? new Uint8Array(stored) : dataIn(stored.json);
+}
+
+/** Returns the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. Throws a `TypeError` if it is not plain data. */
+export function valueToJson(value: KvValue): string {
+  return textOf("value", value, { isSorted: true, maxLength: Infinity }) ?? "";
+}
+
+/** Returns whether two values stand for equal data. */
+export function sameValue(left: StoredValue, right: StoredValue): boolean {
+  if (left instanceof Uint8Array && right instanceof Uint8Array)
+    return Buffer.compare(left, right) === 0;
+  return isStoredText(left) && isStoredText(right) ? left.json === right.json : left === right;
+}
+
+/** Returns a value that the state can keep. Bytes in a command are a view of the log entry. */
+export function copyOf(value: StoredValue): StoredValue {
+  // MessagePack does not keep the sign of 0, so the state has none.
+  if (typeof value !== "object") return value === 0 ? 0 : value;
+  return value instanceof Uint8Array ? new Uint8Array(value) : { json: value.json };
+}
+
+export function isStoredText(value: unknown): value is StoredText {
+  return isObject(value) && !(value instanceof Uint8Array) && typeof value["json"] === "string";
+}
+
+/** Returns a stored value. Throws a `TypeError` if it is invalid. */
+export function valueFrom(value: unknown): StoredValue {
   if (typeof value === "number") {
     if (!Number.isFinite(value)) throw new TypeError(`a number must be finite, not ${value}`);
     // Snapshots use MessagePack, which does not keep the sign of 0. It is always removed, so that a member restored
@@ -37,7 +93,10 @@ export function valueFrom(value: unknown): KvValue {
     return value === 0 ? 0 : value;
   }
   if (isTextOrBytes(value)) return checkLength(value);
-  throw new TypeError(`a value must be a string, a number or bytes, not ${format(value)}`);
+  if (!isStoredText(value))
+    throw new TypeError(`a value must be a string, a number, bytes or JSON, not ${format(value)}`);
+  checkLength(value.json);
+  return value;
 }
 
 /** Returns a value that can be appended. Throws a `TypeError` if it is invalid. */
@@ -47,11 +106,12 @@ export function appendableFrom(value: unknown): string | Uint8Array {
 }
 
 /** Returns the size of a value for limits, in bytes or characters. */
-export function lengthOf(value: KvValue): number {
-  return typeof value === "number" ? 8 : value.length;
+export function lengthOf(value: StoredValue): number {
+  if (typeof value === "number") return 8;
+  return isTextOrBytes(value) ? value.length : value.json.length;
 }
 
-function isTextOrBytes(value: unknown): value is string | Uint8Array {
+export function isTextOrBytes(value: unknown): value is string | Uint8Array {
   return typeof value === "string" || value instanceof Uint8Array;
 }
 

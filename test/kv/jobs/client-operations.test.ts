@@ -1,10 +1,10 @@
-/** Tests of the data of jobs: only plain JSON is accepted, because everything else would arrive changed. */
+/** Tests of the data of jobs: only plain data is accepted, because everything else would arrive changed. */
 
 import * as fc from "fast-check";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { JobIds, jobOperation, jsonFrom } from "../../../src/kv/client/jobs/operations.ts";
-import type { KvEnqueue } from "../../../src/kv/client/jobs/operations.ts";
+import { JobIds, jobOperation, jsonFrom } from "../../../src/kv/protocol/new-jobs.ts";
+import type { KvEnqueue } from "../../../src/kv/protocol/new-jobs.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import { seededRandom } from "../../support/random.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -39,16 +39,31 @@ class Order {
 }
 
 const INVALID: readonly (readonly [name: string, data: unknown, message: string])[] = [
-  ["undefined", undefined, "data must be plain JSON, not undefined"],
-  ["undefined in an array", { a: [undefined] }, "data.a[0] must be plain JSON, not undefined"],
-  ["a hole in an array", holed, "data[1] must be plain JSON, not undefined"],
-  ["a Date", { due: new Date(0) }, "data.due must be plain JSON, not 1970-01-01T00:00:00.000Z"],
-  ["a function", { a: [() => 1] }, "data.a[0] must be plain JSON, not [Function (anonymous)]"],
-  ["NaN", { n: NaN }, "data.n must be plain JSON, not NaN"],
-  ["a bigint", 1n, "data must be plain JSON, not 1n"],
-  ["a Map", { m: new Map() }, "data.m must be plain JSON, not Map(0) {}"],
-  ["bytes", new Uint8Array(1), "data must be plain JSON, not Uint8Array(1) [ 0 ]"],
-  ["an instance of a class", { order: new Order() }, "data.order must be plain JSON, not Order"],
+  ["undefined", undefined, "data must be plain data (JSON or bytes), not undefined"],
+  [
+    "undefined in an array",
+    { a: [undefined] },
+    "data.a[0] must be plain data (JSON or bytes), not undefined",
+  ],
+  ["a hole in an array", holed, "data[1] must be plain data (JSON or bytes), not undefined"],
+  [
+    "a Date",
+    { due: new Date(0) },
+    "data.due must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z",
+  ],
+  [
+    "a function",
+    { a: [() => 1] },
+    "data.a[0] must be plain data (JSON or bytes), not [Function (anonymous)]",
+  ],
+  ["NaN", { n: NaN }, "data.n must be plain data (JSON or bytes), not NaN"],
+  ["a bigint", 1n, "data must be plain data (JSON or bytes), not 1n"],
+  ["a Map", { m: new Map() }, "data.m must be plain data (JSON or bytes), not Map(0) {}"],
+  [
+    "an instance of a class",
+    { order: new Order() },
+    "data.order must be plain data (JSON or bytes), not Order",
+  ],
   ["a cycle", cycle, "data.list[0].again contains itself"],
 ];
 
@@ -65,7 +80,7 @@ test("data of more than 16 KiB is refused, also if it is nested or repeats itsel
   expect(jsonFrom("data", "x".repeat(16_382))).toHaveLength(16_384);
   const tooLarge = expect.objectContaining({ code: "RAFT_TOO_LARGE" }) as Error;
   expect(() => jsonFrom("data", "x".repeat(16_383))).toThrow(tooLarge);
-  expect(() => jsonFrom("data", "é".repeat(8_192))).toThrow("data has 16386 bytes as JSON text");
+  expect(() => jsonFrom("data", "é".repeat(8_192))).toThrow("data must have at most 16384 bytes");
   // Contains 2^60 values.
   let doubled: unknown = 0;
   for (let n = 0; n < 60; n += 1) doubled = [doubled, doubled];

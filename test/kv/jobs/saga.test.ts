@@ -230,7 +230,7 @@ test("store rule 53: a saga with a recorded step that the code does not have is 
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("a result that is not plain JSON or too large fails the attempt, and the reason names the step", async () => {
+test("a result that is not plain data or too large fails the attempt, and the reason names the step", async () => {
   const { clock, events } = await start();
   const date = step("date", { run: () => ({ at: new Date(0) }) });
   const long = step("long", { run: () => "x".repeat(16_380) });
@@ -238,8 +238,10 @@ test("a result that is not plain JSON or too large fails the attempt, and the re
   await world.enqueue("a", "b");
   await clock.advance(1_000);
   const place = 'the result of the step "date".at';
-  expect(events).toContain(`failed a 1 ${place} must be plain JSON, not 1970-01-01T00:00:00.000Z`);
-  expect(events.join("\n")).toContain("failed b 1 the list of recorded steps has");
+  expect(events).toContain(
+    `failed a 1 ${place} must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z`,
+  );
+  expect(events.join("\n")).toContain("failed b 1 the list of recorded steps must have at most");
 });
 
 test("invalid steps are refused", () => {

@@ -9,6 +9,7 @@ import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
 import type { TransactionClient } from "../../../src/kv/client/transactions.ts";
+import { fromStored } from "../../../src/kv/protocol/values.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import { kvStore } from "../../../src/kv/store.ts";
 import { RaftNode } from "../../../src/node/node.ts";
@@ -229,7 +230,10 @@ test("a read sees the writes before it and not those after it, also if calls do 
 });
 
 /** Calls the method of the operation. Returns the result of a `get`. */
-async function perform(tx: TransactionClient, what: KvOperation): Promise<KvValue | undefined> {
+async function perform(
+  tx: TransactionClient,
+  what: KvOperation<KvValue>,
+): Promise<KvValue | undefined> {
   if (what.type === "get") return tx.get(what.key);
   if (what.type === "put") tx.put(what.key, what.value, { ttlMs: what.ttlMs });
   if (what.type === "append") tx.append(what.key, what.value);
@@ -242,7 +246,10 @@ test("a function reads and writes the same values as a list of the same operatio
   const supported = operation.filter(({ type }) => type !== "compare-and-set");
   const lists = fc.array(supported, { minLength: 1, maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(lists, lists, async (before, operations) => {
+    fc.asyncProperty(lists, lists, async (before, stored) => {
+      const operations = stored.map((each) =>
+        each.type === "put" ? { ...each, value: fromStored(each.value) } : each,
+      ) as KvOperation<KvValue>[];
       const [one, other] = [setUp(), setUp()];
       for (const { cluster } of [one, other]) {
         for (const each of before) write(cluster, each);

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import { JobIds } from "../../../src/kv/client/jobs/operations.ts";
+import { JobIds } from "../../../src/kv/protocol/new-jobs.ts";
 import { transactionCommand } from "../../../src/kv/client/keys.ts";
 import type { Transaction } from "../../../src/kv/client/keys.ts";
 import { outcome, setUp } from "../support/client.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { RaftError } from "../../../src/errors.ts";
 import type { Leader } from "../../../src/kv/client/election.ts";
-import type { KvChange } from "../../../src/kv/protocol/changes.ts";
+import type { KvChange } from "../../../src/kv/index.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -190,5 +190,5 @@ test("the watch of an election delivers each leader once, and undefined while th
 test("elections refuse invalid names and values", () => {
   const client = new TestClient(start().members);
   expect(() => client.election("x".repeat(1_015), "a")).toThrow("a text of 1 to 1014 characters");
-  expect(() => client.election("x", {} as string)).toThrow("a value must be");
+  expect(() => client.election("x", new Map() as never)).toThrow("value must be plain data");
 });

@@ -20,7 +20,7 @@ import type { Moment } from "../../../src/kv/machine/moment.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { CommandType } from "../../../src/kv/protocol/commands.ts";
 import type { MachineAnswer, MachineQuery } from "../../../src/kv/protocol/queries.ts";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { Coordination } from "./coordination.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
@@ -77,7 +77,7 @@ export class FakeMembers {
   }
 
   /** Returns the value of a key. */
-  valueOf(key: string): KvValue | undefined {
+  valueOf(key: string): StoredValue | undefined {
     return this.store.keys.get(key)?.value;
   }
 

@@ -3,7 +3,8 @@
 import * as fc from "fast-check";
 import type { Expectation, KvOperation, KvQuery } from "../../../src/kv/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/kv/protocol/transactions.ts";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import { toStored } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");
 
@@ -16,7 +17,12 @@ const bytes: fc.Arbitrary<Uint8Array> = fc
   .array(fc.integer({ min: 0, max: 255 }), { maxLength: 3 })
   .map((values) => Uint8Array.from(values));
 
-export const value: fc.Arbitrary<KvValue> = fc.oneof(fc.constantFrom("", "x", "ü"), number, bytes);
+export const value: fc.Arbitrary<StoredValue> = fc.oneof(
+  fc.constantFrom("", "x", "ü"),
+  number,
+  bytes,
+  fc.constantFrom(null, true, [], { a: [1, "ü"] }).map((data) => toStored(data)),
+);
 
 const expected: fc.Arbitrary<Expectation> = fc.oneof(
   fc.constant<Expectation>({ type: "absent" }),

@@ -8,7 +8,7 @@ import type {
   KvOperationResult,
   VersionedValue,
 } from "../../../src/kv/protocol/results.ts";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 import type { KeyCommand } from "./histories.ts";
 
 export class NaiveStore {
@@ -85,7 +85,7 @@ function resultFor(operation: KvOperation, result: KvOperationResult): KvOperati
 
 type Effect =
   | "keep"
-  | { readonly value: KvValue | undefined }
+  | { readonly value: StoredValue | undefined }
   | { readonly failure: "mismatch" | "wrong-type" | "too-large" };
 
 function effectOf(operation: KvOperation, previous: VersionedValue | undefined): Effect {
@@ -126,9 +126,9 @@ function holds(expected: Expectation, found: VersionedValue | undefined): boolea
   return same(found?.value, expected.value);
 }
 
-function same(left: KvValue | undefined, right: KvValue): boolean {
+function same(left: StoredValue | undefined, right: StoredValue): boolean {
   if (left instanceof Uint8Array && right instanceof Uint8Array) {
     return left.join() === right.join();
   }
-  return left === right;
+  return JSON.stringify(left) === JSON.stringify(right);
 }

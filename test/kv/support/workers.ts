@@ -2,12 +2,12 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { JobHandler, KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";
-import { JobIds } from "../../../src/kv/client/jobs/operations.ts";
+import { JobIds } from "../../../src/kv/protocol/new-jobs.ts";
 import { Worker } from "../../../src/kv/client/jobs/worker.ts";
 import type { WorkerSettings } from "../../../src/kv/client/jobs/worker.ts";
 import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
 import type { JobEnd, QueueSettings } from "../../../src/kv/protocol/jobs.ts";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
 import { answerOf } from "../../support/waits.ts";
 import { FakeMembers, TestClient } from "./fake-members.ts";
@@ -103,7 +103,7 @@ export class WorkerWorld {
     return found;
   }
 
-  valueOf(key: string): KvValue | undefined {
+  valueOf(key: string): StoredValue | undefined {
     return this.members.valueOf(key);
   }
 }

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
 import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
 import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
+import { fromStored } from "../../../src/kv/protocol/values.ts";
 import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import type { KvEvent } from "../../../src/kv/client/watch.ts";
 import { compareText } from "../../../src/codec/text.ts";
@@ -58,7 +59,7 @@ class Writer {
     const content: Content = new Map();
     for (const [at, operation] of this.#history) {
       if (at > index) break;
-      if (operation.type === "put") content.set(operation.key, operation.value);
+      if (operation.type === "put") content.set(operation.key, fromStored(operation.value));
       else content.delete(operation.key);
     }
     return content;

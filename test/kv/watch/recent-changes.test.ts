@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../src/kv/protocol/changes.ts";
 import type { Changes, KvChange, Selection } from "../../../src/kv/protocol/changes.ts";
 import { RecentChanges } from "../../../src/kv/machine/watch/recent-changes.ts";
@@ -16,7 +16,7 @@ function read(recent: RecentChanges, after: number, selection: Selection): Chang
   return found && changesFrom(answerWith(found.changes, found.end).encoded);
 }
 
-function put(key: string, value: KvValue, index: number): KvChange {
+function put(key: string, value: StoredValue, index: number): KvChange {
   return { type: "put", key, value, index };
 }
 

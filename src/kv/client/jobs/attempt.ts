@@ -5,6 +5,7 @@ import { isNativeError } from "node:util/types";
 import { messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
 import { format, isObject } from "../../../util/check-options.ts";
+import { dataIn } from "../../protocol/plain-data.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
@@ -85,7 +86,7 @@ export class JobAttempt implements KvJob {
 
   /** Parsed when it is first read, so that invalid data counts as an error of the handler. */
   get data(): unknown {
-    this.#data ??= { parsed: JSON.parse(this.job.data) };
+    this.#data ??= { parsed: dataIn(this.job.data) };
     return this.#data.parsed;
   }
 

@@ -12,7 +12,7 @@ import { listDeadLetters } from "../lists.ts";
 import type { TransactionWrites } from "../transactions.ts";
 import { reasonFrom } from "./attempt.ts";
 import type { KvJob } from "./attempt.ts";
-import type { JobIds } from "./operations.ts";
+import type { JobIds } from "../../protocol/new-jobs.ts";
 import { KvQueue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
 import { checkName, scheduleRules, setSchedule } from "./schedules.ts";

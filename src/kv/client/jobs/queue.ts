@@ -19,13 +19,14 @@ import type { Rules } from "../../../util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
+import { dataIn } from "../../protocol/plain-data.ts";
 import { Events } from "../events.ts";
 import { refusalError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
-import { jobOperation, jobRules, messageRules } from "./operations.ts";
-import type { JobIds, JobOptions, MessageOptions } from "./operations.ts";
+import { jobOperation, jobRules, messageRules } from "../../protocol/new-jobs.ts";
+import type { JobIds, JobOptions, MessageOptions } from "../../protocol/new-jobs.ts";
 import { Worker } from "./worker.ts";
 
 /** The settings of a queue. */
@@ -173,7 +174,7 @@ export class KvQueue<Data = unknown> {
   /**
    * Adds a job. When the call has resolved, the job is replicated, and runs until it is done or a dead letter.
    *
-   * `data` is plain JSON of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
+   * `data` is plain data of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
    * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if 100,000 jobs of the queue are waiting or delayed.
    */
   async enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
@@ -329,7 +330,7 @@ export class KvQueue<Data = unknown> {
 }
 
 export function deadLetterFrom({ id, data, reason, attempt, diedAt }: DeadLetter): KvDeadLetter {
-  return { id, data: JSON.parse(data), reason, attempts: attempt, diedAt: new Date(diedAt) };
+  return { id, data: dataIn(data), reason, attempts: attempt, diedAt: new Date(diedAt) };
 }
 
 /** Options for `publish`. */

@@ -12,9 +12,10 @@ import {
   must,
   throwIfInvalid,
 } from "../../../util/check-options.ts";
+import { dataIn } from "../../protocol/plain-data.ts";
 import { JobAttempt } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
-import { jsonFrom } from "./operations.ts";
+import { jsonFrom } from "../../protocol/new-jobs.ts";
 
 /** Information for a step, in addition to the data of the job. */
 export interface SagaContext {
@@ -31,7 +32,7 @@ export interface SagaStep<Data = unknown> {
   /** A text of 1 to 64 characters. Do not rename a step while jobs are running: they become dead letters then. */
   readonly name: string;
   /**
-   * Executes the step. It can run more than once, but not after its end was recorded. Returns plain JSON or `undefined`. All results of a
+   * Executes the step. It can run more than once, but not after its end was recorded. Returns plain data or `undefined`. All results of a
    * job have at most 16 KiB together.
    */
   readonly run: (data: Data, context: SagaContext) => unknown;
@@ -80,7 +81,7 @@ export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandl
   );
   return async (job) => {
     if (!(job instanceof JobAttempt)) throw new TypeError("a saga needs the job of KvQueue.work");
-    const recorded = JSON.parse(job.progress ?? "[]") as RecordedStep[];
+    const recorded = dataIn(job.progress ?? "[]") as unknown as RecordedStep[];
     const unknown = recorded.find(({ name }) => steps.every((step) => step.name !== name));
     if (unknown !== undefined) {
       const problem = `the job has started the step ${format(unknown.name)}, which the saga does not have`;

@@ -8,7 +8,7 @@ import type { Rules } from "../../../util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import { scheduleCommands } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
-import { jsonFrom } from "./operations.ts";
+import { jsonFrom } from "../../protocol/new-jobs.ts";
 
 /** A schedule, which adds a job to a queue at each occurrence. */
 export interface ScheduleOptions extends CallOptions {

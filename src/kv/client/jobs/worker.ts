@@ -16,7 +16,7 @@ import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import { CollectedWrites } from "../transactions.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
-import type { JobIds } from "./operations.ts";
+import type { JobIds } from "../../protocol/new-jobs.ts";
 import { onAbort, pause, Scope } from "../../../util/scope.ts";
 
 export interface WorkerSettings {

@@ -1,13 +1,51 @@
 /** Converts what an application passes to `enqueue` and `publish` into operations: the data becomes JSON text, and each job gets an id. */
 
 import { isDate } from "node:util/types";
-import type { ClientSettings } from "../../../client/options.ts";
-import { rejection } from "../../../errors.ts";
-import { anything, format, isObject } from "../../../util/check-options.ts";
-import type { Rules } from "../../../util/check-options.ts";
-import { randomHex } from "../../../util/random.ts";
-import { MAX_DATA_BYTES } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation, JobOperation, JobPriority } from "../../protocol/job-operations.ts";
+import { messageOf, rejection } from "../../errors.ts";
+import type { Clock } from "../../interfaces/clock.ts";
+import {
+  anything,
+  checkOptions,
+  format,
+  isObject,
+  throwIfInvalid,
+} from "../../util/check-options.ts";
+import type { Rules } from "../../util/check-options.ts";
+import { randomHex } from "../../util/random.ts";
+import { MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
+import type { EnqueueOperation, JobOperation, JobPriority } from "./job-operations.ts";
+import { textOf } from "./plain-data.ts";
+import type { Plain } from "./plain-data.ts";
+
+declare const DATA: unique symbol;
+
+/** The name of a queue, and the type of the data of its jobs. */
+export interface QueueDefinition<Data> {
+  readonly name: string;
+  /** Exists only for the compiler. */
+  readonly [DATA]: (data: Data) => Data;
+}
+
+/** A queue with any data: its definition, or its name. */
+export type AnyQueue = string | { readonly name: string };
+
+/**
+ * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * const mail = defineQueue<{ order: number }>("mail");
+ * await client.queue(mail).enqueue({ order: 7 });
+ * ```
+ */
+export function defineQueue<Data extends Plain<Data>>(name: string): QueueDefinition<Data> {
+  throwIfInvalid(queueRule("the name of a queue", name));
+  return Object.freeze({ name }) as QueueDefinition<Data>;
+}
+
+/** Returns the name of a queue. The caller checks it. */
+export function nameOf(queue: AnyQueue): string {
+  return (isObject(queue) && "name" in queue ? queue.name : queue) as string;
+}
 
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
 export interface JobOptions {
@@ -30,7 +68,7 @@ export interface JobOptions {
 export interface KvEnqueue extends JobOptions {
   readonly type: "enqueue";
   readonly queue: string;
-  /** Plain JSON of at most 16 KiB. */
+  /** Plain data of at most 16 KiB as JSON text. */
   readonly data: unknown;
 }
 
@@ -44,7 +82,7 @@ export interface MessageOptions {
 export interface KvPublish extends MessageOptions {
   readonly type: "publish";
   readonly topic: string;
-  /** Plain JSON of at most 16 KiB. */
+  /** Plain data of at most 16 KiB as JSON text. */
   readonly data: unknown;
 }
 
@@ -61,13 +99,24 @@ export const jobRules: Rules<keyof JobOptions> = {
 };
 export const messageRules: Rules<keyof MessageOptions> = { id: anything };
 
-/** Maximum number of arrays and objects around a value. */
-const MAX_DEPTH = 100;
+/**
+ * Returns the operation that adds a job. `ids` has its id unless the options have one. Throws `RAFT_INVALID_OPTION`, `RAFT_INVALID_COMMAND` or
+ * `RAFT_TOO_LARGE`. `encodeCommand` checks the name and the values of the options.
+ */
+export function enqueueOperation(
+  queue: AnyQueue,
+  data: unknown,
+  options: JobOptions,
+  ids: Pick<JobIds, "next">,
+): EnqueueOperation {
+  checkOptions(options, jobRules);
+  return jobOperation({ ...options, type: "enqueue", queue: nameOf(queue), data }, ids);
+}
 
 /** Converts an operation, and chooses the id of a job that has none. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
-export function jobOperation(operation: KvEnqueue, ids: JobIds): EnqueueOperation;
-export function jobOperation(operation: KvJobOperation, ids: JobIds): JobOperation;
-export function jobOperation(operation: KvJobOperation, ids: JobIds): JobOperation {
+export function jobOperation(operation: KvEnqueue, ids: Pick<JobIds, "next">): EnqueueOperation;
+export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation;
+export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation {
   const data = jsonFrom("data", operation.data);
   const id = operation.id ?? ids.next();
   if (operation.type === "publish") return { ...operation, id, data };
@@ -82,56 +131,30 @@ function timeOf(at: unknown): number | undefined {
 }
 
 /**
- * Returns the JSON text of a value. Throws `RAFT_INVALID_COMMAND` if the text would stand for another value, as that of a `Date` does, and
+ * Returns the text of plain data, which `dataIn` parses. Throws `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, and
  * `RAFT_TOO_LARGE` if it has more than 16,384 bytes. `name` is the name of the value in the error message.
  */
 export function jsonFrom(name: string, value: unknown): string {
-  checkPlain(name, value);
-  const text = JSON.stringify(value);
-  const bytes = Buffer.byteLength(text);
-  if (bytes > MAX_DATA_BYTES) throw tooLarge(name, `${bytes} bytes as JSON text`);
-  return text;
+  const text = orInvalid(() => textOf(name, value, { isSorted: false, maxLength: MAX_DATA_BYTES }));
+  if (text !== undefined && Buffer.byteLength(text) <= MAX_DATA_BYTES) return text;
+  throw rejection(
+    "RAFT_TOO_LARGE",
+    `${name} must have at most ${MAX_DATA_BYTES} bytes as JSON text`,
+  );
 }
 
-function checkPlain(name: string, value: unknown): void {
-  const parents = new Set<object>();
-  let values = 0;
-  const check = (place: string, item: unknown): void => {
-    values += 1;
-    // Each value has at least one byte. An object that contains another one many times could otherwise keep this function busy.
-    if (values > MAX_DATA_BYTES) throw tooLarge(name, `more than ${MAX_DATA_BYTES} values`);
-    if (item === null || typeof item === "string" || typeof item === "boolean") return;
-    if (Number.isFinite(item)) return;
-    if (!isPlainObject(item)) throw invalid(`${place} must be plain JSON, not ${format(item)}`);
-    if (parents.has(item)) throw invalid(`${place} contains itself`);
-    if (parents.size === MAX_DEPTH)
-      throw invalid(`${name} has more than ${MAX_DEPTH} nested arrays and objects`);
-    parents.add(item);
-    // In contrast to `Object.entries`, this includes the holes of an array.
-    if (Array.isArray(item))
-      for (const [at, each] of item.entries()) check(`${place}[${at}]`, each);
-    else
-      for (const [key, each] of Object.entries(item))
-        // JSON leaves it out, like the handler that reads the property.
-        if (each !== undefined) check(`${place}.${key}`, each);
-    parents.delete(item);
-  };
-  check(name, value);
+/** Calls a function that converts data. Throws its errors as `RAFT_INVALID_COMMAND`. */
+export function orInvalid<Value>(convert: () => Value): Value {
+  try {
+    return convert();
+  } catch (error) {
+    throw rejection("RAFT_INVALID_COMMAND", messageOf(error));
+  }
 }
 
-/** Returns whether this is an array or an object without a class. It can come from another realm, such as a `vm` context. */
-function isPlainObject(value: unknown): value is object {
-  if (!isObject(value)) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return Array.isArray(value) || prototype === null || Object.getPrototypeOf(prototype) === null;
-}
-
-function invalid(text: string): Error {
-  return rejection("RAFT_INVALID_COMMAND", text);
-}
-
-function tooLarge(name: string, size: string): Error {
-  return rejection("RAFT_TOO_LARGE", `${name} has ${size}; the maximum is ${MAX_DATA_BYTES} bytes`);
+interface IdSources {
+  readonly clock: Pick<Clock, "wallTime">;
+  readonly random: () => number;
 }
 
 /**
@@ -139,7 +162,7 @@ function tooLarge(name: string, size: string): Error {
  * is new.
  */
 export class JobIds {
-  readonly #settings: Pick<ClientSettings, "clock" | "random">;
+  readonly #settings: IdSources;
   /** Distinguishes this client from others, and from those that have used a restored backup. */
   #client: string | undefined;
   /** The highest time so far, because the wall clock can go back. In milliseconds since 1970. */
@@ -147,7 +170,7 @@ export class JobIds {
   /** Number of further ids with this time. */
   #count = 0;
 
-  constructor(settings: Pick<ClientSettings, "clock" | "random">) {
+  constructor(settings: IdSources) {
     this.#settings = settings;
   }
 
