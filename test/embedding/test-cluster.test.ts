@@ -1,0 +1,214 @@
+/** `testCluster`, as the tests of a service use it. */
+
+import { setTimeout as realSleep } from "node:timers/promises";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { testCluster } from "../../src/testing/index.ts";
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const now = new Date("2030-01-01T00:00:00Z");
+
+afterEach(() => void vi.useRealTimers());
+
+describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
+  test("calls work before, during and after each of several crashes of the leader", async () => {
+    if (timers === "fake") vi.useFakeTimers();
+    await using db = await testCluster();
+    const leaders = [(await db.waitForLeader()).id];
+
+    for (let round = 0; round < 10; round += 1) {
+      await Promise.all([db.increment("count"), db.killLeader(), db.increment("count")]);
+      await db.increment("count");
+      leaders.push((await db.waitForLeader()).id);
+    }
+
+    expect((await db.get("count")).value).toBe(30);
+    expect(leaders.filter((id, at) => id === leaders[at - 1])).toEqual([]);
+  });
+
+  test("a delayed job and a TTL are due after exactly their time", async () => {
+    if (timers === "fake") vi.useFakeTimers();
+    await using db = await testCluster({ now });
+    void db.queue("mail").work((_, tx) => tx.put("sent", 1));
+    await db.queue("mail").enqueue({}, { delayMs: 10 * MINUTE });
+    await db.put("code", "1234", { ttlMs: 10 * MINUTE });
+    const keys = async (): Promise<string[]> => (await db.range()).entries.map(({ key }) => key);
+
+    await db.advance(MINUTE);
+    await db.advance(9 * MINUTE - 1);
+    expect(await keys()).toEqual(["code"]);
+    await db.advance(1);
+
+    expect(await keys()).toEqual(["sent"]);
+    expect(db.now()).toBe(now.getTime() + 10 * MINUTE);
+  });
+});
+
+test("advance runs delayed jobs, appointments, schedules and the jobs that they add at their times", async () => {
+  await using db = await testCluster({ now });
+  const seen: string[] = [];
+  const note = (what: string): void => {
+    seen.push(`${new Date(db.now()).toISOString().slice(8, 16)} ${what}`);
+  };
+  const queue = db.queue<string>("work");
+  void queue.work(async ({ data }) => {
+    note(data);
+    if (data === "first") await queue.enqueue("second", { delayMs: 20 * HOUR });
+  });
+  void db.cron("report", "0 7 * * *", () => note("report"), { timeZone: "UTC" });
+  await queue.enqueue("first", { delayMs: 5 * HOUR });
+  await queue.enqueue("appointment", { at: new Date("2030-01-01T12:30Z") });
+
+  await db.killLeader();
+  await db.advance(2 * DAY);
+
+  expect(seen).toEqual([
+    "01T05:00 first",
+    "01T07:00 report",
+    "01T12:30 appointment",
+    "02T01:00 second",
+    "02T07:00 report",
+  ]);
+});
+
+test("clients keep their locks, leases, registrations and watches for a month, with few log entries", async () => {
+  await using db = await testCluster({ now });
+  const lock = await db.lock("invoices").acquire();
+  const lease = await db.grantLease({ ttlMs: 2000 });
+  const { index } = await db.put("alive", 1, { lease });
+  await db.register("api", { address: "api:80" });
+  const cache = await db.connect().cache({ prefix: "config/" });
+  const { currentTerm } = await db.waitForLeader();
+  let reports = 0;
+  void db.cron("report", "0 7 * * *", () => void (reports += 1));
+
+  await db.advance(30 * DAY);
+  const written = await db.put("config/a", 1);
+  await db.advance(0);
+
+  expect([lock.signal.aborted, lease.signal.aborted]).toEqual([false, false]);
+  expect((await db.get("alive")).value).toBe(1);
+  expect((await db.service("api")).instances).toHaveLength(1);
+  expect(cache.get("config/a")).toBe(1);
+  expect(reports).toBe(30);
+  expect((await db.waitForLeader()).currentTerm).toBe(currentTerm);
+  expect(written.index - index).toBeLessThan(1000);
+});
+
+test("every client sees a change without time passing, whichever member it uses", async () => {
+  await using db = await testCluster({ now });
+  const changes = Array.from({ length: 9 }, async () => {
+    for await (const event of db.connect().watch({ key: "a" }))
+      if (event.changes.length > 0) return event.type;
+    return "ended";
+  });
+  await db.advance(0);
+  await db.killLeader();
+  const before = db.now();
+
+  await db.put("a", 1);
+
+  expect(new Set(await Promise.all(changes))).toEqual(new Set(["changes"]));
+  expect(db.now()).toBe(before);
+});
+
+test("transaction functions that conflict all end without time passing", async () => {
+  await using db = await testCluster({ now });
+
+  await Promise.all(
+    Array.from({ length: 20 }, () =>
+      db.connect().transaction(async (tx) => tx.put("n", Number((await tx.get("n")) ?? 0) + 1)),
+    ),
+  );
+
+  expect((await db.get("n")).value).toBe(20);
+  expect(db.now()).toBe(now.getTime());
+});
+
+test("a handler that waits for a real timer does not time out, and has ended when advance resolves", async () => {
+  await using db = await testCluster({ handlerWaitMs: MINUTE });
+  const queue = db.queue("slow");
+  await queue.configure({ timeoutMs: 25 });
+  void queue.work(async (job, tx) => {
+    await realSleep(60);
+    tx.put("attempt", job.attempt);
+  });
+  await queue.enqueue({}, { delayMs: MINUTE });
+
+  await db.advance(DAY);
+
+  expect((await db.get("attempt")).value).toBe(1);
+});
+
+test("a handler that hangs times out during advance, and its job becomes a dead letter", async () => {
+  await using db = await testCluster({ handlerWaitMs: 0 });
+  const queue = db.queue("stuck");
+  await queue.configure({ timeoutMs: MINUTE, maxAttempts: 2 });
+  void queue.work(() => new Promise(() => undefined));
+  await queue.enqueue({});
+
+  await db.advance(HOUR);
+
+  expect(await db.listDeadLetters("stuck")).toMatchObject([
+    { attempts: 2, reason: expect.stringContaining("longer than 60000 ms") },
+  ]);
+});
+
+test("a wait for a lock times out during advance", async () => {
+  await using db = await testCluster();
+  await db.connect().lock("a").acquire();
+  let code: unknown;
+  db.lock("a")
+    .acquire({ timeoutMs: MINUTE })
+    .catch((error: { code: string }) => (code = error.code));
+
+  await db.advance(MINUTE - 1000);
+  expect(code).toBeUndefined();
+  await db.advance(1000);
+
+  expect(code).toBe("RAFT_TIMEOUT");
+});
+
+test("the lock and the job of an instance that crashes go to another one, and the attempt counts", async () => {
+  await using db = await testCluster({ handlerWaitMs: MINUTE });
+  const other = db.connect();
+  const held = await other.lock("a").acquire();
+  await db.queue("mail").enqueue({});
+  await new Promise<void>((started) => {
+    void other.queue("mail").work(() => new Promise(() => started()));
+  });
+  void db.queue("mail").work((job, tx) => tx.put("attempt", job.attempt));
+
+  await other.crash();
+
+  expect(held.signal.aborted).toBe(true);
+  await db.lock("a").acquire();
+  await db.advance(MINUTE);
+  expect((await db.get("attempt")).value).toBe(2);
+  await expect(other.get("a")).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("closing a test cluster ends its workers and a running advance, and later controls reject", async () => {
+  const db = await testCluster({ handlerWaitMs: MINUTE });
+  await db.queue("a").enqueue({});
+  const started = vi.fn<() => Promise<void>>(() => new Promise(() => undefined));
+  const working = db.connect().queue("a").work(started);
+  const advancing = db.advance(DAY);
+  await vi.waitUntil(() => started.mock.calls.length > 0, { interval: 1 });
+
+  await db.close();
+
+  await Promise.all([working, advancing, db.close()]);
+  await expect(db.advance(1)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+  await expect(db.killLeader()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("invalid options and times are refused", async () => {
+  const invalid = { code: "RAFT_INVALID_OPTION" };
+  await expect(testCluster({ now: new Date(NaN) })).rejects.toMatchObject(invalid);
+  await using db = await testCluster();
+  for (const ms of [-1, 0.5, NaN, Infinity])
+    await expect(db.advance(ms)).rejects.toMatchObject(invalid);
+  await expect(db.grantLease({ ttlMs: 1 })).rejects.toMatchObject(invalid);
+});
