@@ -115,6 +115,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #moves = 0;
   #waits = 0;
   #lastError: RaftError | undefined;
+  /** The last answer of a member without a cluster since the last progress. It says which members are missing. */
+  #notAdmitted: RaftError | undefined;
   /** The error of a response that makes the client move to another node. It moves at the end of the current frame. */
   #moveReason: RaftError | undefined;
   /** Whether a response has reported a busy node. The client then waits at the end of the current frame. */
@@ -368,6 +370,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #onFailed(owner: RequestOwner, error: RaftError): void {
     // The response to a cancellation.
     if (owner instanceof Operation && owner.settled && owner.waitingId !== undefined) return;
+    if (error.code === "RAFT_NOT_ADMITTED") this.#notAdmitted = error;
     const advice = adviceOn(error.code, typeof owner === "string" ? undefined : owner.request);
     if (owner === "session") {
       this.#sessions.onNotOpened();
@@ -414,6 +417,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #progressed(): void {
     this.#moves = 0;
     this.#lastError = undefined;
+    this.#notAdmitted = undefined;
     this.#waits = 0;
   }
 
@@ -638,7 +642,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (operation.waitingId !== undefined)
       return this.#fail(operation, "RAFT_TIMEOUT", `the query has waited for ${timeoutMs} ms`);
     const who = isForAnyNode(request) ? "any node" : "a leader";
-    const text = `no answer from ${who} within ${timeoutMs} ms`;
+    const why = this.#notAdmitted === undefined ? "" : ` (${this.#notAdmitted.message})`;
+    const text = `no answer from ${who} within ${timeoutMs} ms${why}`;
     // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.
     const problems = isQueued ? this.#endpoints.problemsSince(startedAt) : "";
     const cause = isQueued ? this.#endpoints.lastFailureSince(startedAt) : undefined;
