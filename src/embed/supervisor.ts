@@ -40,11 +40,6 @@ const CURABLE: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_STORAGE_FAILED",
 ]);
 
-const ADVICE: Partial<Record<RaftErrorCode, string>> = {
-  RAFT_CORRUPT:
-    'Stop this instance, move its data folder away, start it again, and run "quorate members replace". A cluster of one needs "quorate restore"',
-};
-
 export class Supervisor {
   readonly events: EventEmitter<MemberEvents> = new EventEmitter();
   /** Resolves with the first note of the member, in this process or another one. Rejects if this process cannot start it. */
@@ -180,7 +175,7 @@ export class Supervisor {
 
   #onFailure(cause: unknown): void {
     const code = isRaftError(cause) ? cause.code : "RAFT_INTERNAL";
-    const advice = ADVICE[code] === undefined ? "" : `. ${ADVICE[code]}`;
+    const advice = code === "RAFT_CORRUPT" ? `. ${replacementOf(this.#settings)}` : "";
     const text = `the member has stopped, and this process continues as a client: ${messageOf(cause)}${advice}`;
     const failure = new RaftError(code, text, { cause });
     this.failure ??= failure;
@@ -190,6 +185,13 @@ export class Supervisor {
     if (this.events.listenerCount("error") === 0) this.#service.logger.error(`${code}: ${text}`);
     else process.nextTick(() => this.events.emit("error", failure));
   }
+}
+
+/** The messages of other errors have their own advice. */
+function replacementOf({ member, others }: Settings): string {
+  return others.length === 0
+    ? 'Stop the service, move its data folder away, and run "quorate restore" with a backup'
+    : `Stop this instance, move its data folder away, start it again, and run "quorate members replace ${member.id}"`;
 }
 
 function membersIn({ members }: Note): string {
