@@ -50,3 +50,7 @@ export type {
   TransportContext,
   TransportHandler,
 } from "./interfaces/transport.ts";
+export { defineQueue } from "./kv/protocol/new-jobs.ts";
+export type { QueueDefinition } from "./kv/protocol/new-jobs.ts";
+export type { KvValue, Plain } from "./kv/protocol/values.ts";
+export type { KvTable } from "./kv/client/table.ts";

@@ -54,6 +54,12 @@ export type KvEntry<Value = KvValue> = results.KvEntry<Value>;
 /** A change of a key. */
 export type KvChange<Value = KvValue> = changes.KvChange<Value>;
 
+export type {
+  KvTable,
+  TableInTransaction,
+  TableWatchOptions,
+  TableWrites,
+} from "./client/table.ts";
 export type { CacheOptions, KvCache } from "./client/cache.ts";
 export type { KvEvent } from "./client/watch.ts";
 export type { WatchOptions } from "./client/watch.ts";

@@ -5,7 +5,7 @@ import type { Calls } from "../../client/calls.ts";
 import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
-import { checkOptions, integer, throwIfInvalid } from "../../util/check-options.ts";
+import { checkOptions, integer, isObject, throwIfInvalid } from "../../util/check-options.ts";
 import { prefixRule } from "../protocol/changes.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import type { KvValue } from "../protocol/values.ts";
@@ -23,25 +23,30 @@ export interface CacheOptions extends CallOptions {
 /** Time in milliseconds before a cache tries again after all members have refused the client. */
 const RETRY_MS = 1000;
 
-/** Loads the keys. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
-export async function loadCache(calls: Calls, options: CacheOptions): Promise<KvCache> {
+/** Loads the keys, which are relative to the prefix `base`. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
+export async function loadCache<Value>(
+  calls: Calls,
+  options: CacheOptions,
+  base: string = "",
+): Promise<KvCache<Value>> {
   checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
   const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
-  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix });
+  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base);
   return new KvCache(calls, reader, await reader.state({ signal, timeoutMs }));
 }
 
 /**
- * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together.
+ * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. All callers share its
+ * values, so arrays and objects are frozen.
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
  */
-export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
+export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Disposable {
   readonly #calls: Calls;
   readonly #reader: ChangeReader;
   readonly #ending = new AbortController();
-  readonly #values = new Map<string, KvValue>();
+  readonly #values = new Map<string, Value>();
   #position: Position;
 
   /** Use `KvClient.cache` instead. */
@@ -100,7 +105,7 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
     return this.#values.size;
   }
 
-  get(key: string): KvValue | undefined {
+  get(key: string): Value | undefined {
     return this.#values.get(key);
   }
 
@@ -108,9 +113,7 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
     return this.#values.has(key);
   }
 
-  forEach(
-    callback: (value: KvValue, key: string, map: ReadonlyMap<string, KvValue>) => void,
-  ): void {
+  forEach(callback: (value: Value, key: string, map: ReadonlyMap<string, Value>) => void): void {
     for (const [key, value] of this.#values) callback(value, key, this);
   }
 
@@ -118,15 +121,15 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
     return this.#values.keys();
   }
 
-  values(): MapIterator<KvValue> {
+  values(): MapIterator<Value> {
     return this.#values.values();
   }
 
-  entries(): MapIterator<[string, KvValue]> {
+  entries(): MapIterator<[string, Value]> {
     return this.#values.entries();
   }
 
-  [Symbol.iterator](): MapIterator<[string, KvValue]> {
+  [Symbol.iterator](): MapIterator<[string, Value]> {
     return this.entries();
   }
 
@@ -158,8 +161,15 @@ export class KvCache implements ReadonlyMap<string, KvValue>, Disposable {
 
   #change(changes: readonly KvChange<KvValue>[]): void {
     for (const { type, key, value } of changes) {
-      if (type === "put") this.#values.set(key, value);
+      if (type === "put") this.#values.set(key, frozen(value) as Value);
       else this.#values.delete(key);
     }
   }
+}
+
+/** Freezes all arrays and objects in a value. Bytes cannot be frozen. */
+function frozen(value: unknown): unknown {
+  if (!isObject(value) || value instanceof Uint8Array) return value;
+  for (const part of Object.values(value)) frozen(part);
+  return Object.freeze(value);
 }

@@ -16,7 +16,7 @@ import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { Plain } from "../protocol/values.ts";
+import type { KvValue, Plain } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { storeCalls } from "./calls.ts";
@@ -25,7 +25,8 @@ import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions } from "./jobs/cron.ts";
-import { JobIds } from "../protocol/new-jobs.ts";
+import { JobIds, nameOf } from "../protocol/new-jobs.ts";
+import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import type { KvDeadLetter } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
@@ -66,8 +67,10 @@ import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
-import { runTransaction } from "./transactions.ts";
+import { KvTable } from "./table.ts";
+import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
+import { Turns } from "./turns.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent, WatchOptions } from "./watch.ts";
 
@@ -110,6 +113,7 @@ export class KvClient implements AsyncDisposable {
   readonly #leases: ClientLeases;
   readonly #ids: JobIds;
   readonly #locks: LockRequests;
+  readonly #turns: Turns;
   readonly #cronJobs: CronJobs;
 
   /** Creates a client, like `RaftClient.connect`. Throws `RAFT_INVALID_OPTION`. */
@@ -130,6 +134,7 @@ export class KvClient implements AsyncDisposable {
     this.#ids = new JobIds(calls.settings);
     this.#client = new RaftClient(calls);
     this.#leases = leases;
+    this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
   }
@@ -202,6 +207,19 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
+   * Returns a typed view of the keys that begin with `NAME/`. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * const users = client.table<{ name: string }>("users");
+   * await users.put("7", { name: "Ann" });                  // the key "users/7"
+   * await client.transaction(async (tx) => (await tx.table(users).get("7"))?.name);
+   * ```
+   */
+  table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value> {
+    return new KvTable(this, this.#calls, name);
+  }
+
+  /**
    * Executes several operations that take effect together or not at all.
    *
    * ```ts
@@ -232,6 +250,8 @@ export class KvClient implements AsyncDisposable {
    * has passed. So it must have no other effects. This also applies if it throws an error: then nothing is written, and the call rejects
    * with this error only if all values that the function has read were current at the same moment.
    *
+   * Functions of this client that conflict at a key take turns, each for at most a second. The time in the line counts for `timeoutMs`.
+   *
    * The call never settles while the function is running, even if the time has passed or `signal` has aborted. Then the calls of `tx`
    * reject.
    */
@@ -243,8 +263,11 @@ export class KvClient implements AsyncDisposable {
     transaction: Transaction | ((tx: TransactionClient) => unknown),
     options?: CallOptions,
   ): Promise<unknown> {
-    if (typeof transaction === "function")
-      return runTransaction(this.#store, this.#ids, transaction, this.#calls.settings, options);
+    if (typeof transaction === "function") {
+      const { settings } = this.#calls;
+      const shared = { calls: this.#store, ids: this.#ids, turns: this.#turns, settings };
+      return new TransactionCall(shared, options).run(transaction);
+    }
     const command = transactionCommand(transaction, this.#ids);
     return transactionFrom(await this.#store.call(command, options));
   }
@@ -352,12 +375,18 @@ export class KvClient implements AsyncDisposable {
    * await client.queue("mail").work(async (job) => send(job.data), { signal: shutdown });
    * ```
    */
-  queue<Data = unknown>(name: string): KvQueue<Data> {
-    return new KvQueue(this.#leases, this.#ids, name);
+  queue(name: string): KvQueue;
+  /** Returns a queue whose jobs have a type: that of the result of `defineQueue`, or the type argument. */
+  queue<Data extends Plain<Data>>(queue: QueueDefinition<Data> | string): KvQueue<Data>;
+  queue(queue: Named): KvQueue {
+    return new KvQueue(this.#leases, this.#ids, nameOf(queue));
   }
 
   /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
-  topic<Data = unknown>(name: string): KvTopic<Data> {
+  topic(name: string): KvTopic;
+  /** Returns a topic whose messages have a type. */
+  topic<Data extends Plain<Data>>(name: string): KvTopic<Data>;
+  topic(name: string): KvTopic {
     return new KvTopic(this.#store, this.#ids, name);
   }
 
@@ -397,7 +426,7 @@ export class KvClient implements AsyncDisposable {
    * wall clock of the leader. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
    * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
    */
-  schedule(name: string, options: ScheduleOptions): Promise<void> {
+  schedule<Data extends Plain<Data>>(name: string, options: ScheduleOptions<Data>): Promise<void> {
     return setSchedule(this.#store, name, options);
   }
 
@@ -412,13 +441,13 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the jobs of a queue that are waiting, delayed or running, in order of their ids. */
-  listJobs(queue: string, options: ListOptions = {}): Promise<readonly KvListedJob[]> {
-    return listJobs(this.#store, queue, options);
+  listJobs(queue: Named, options: ListOptions = {}): Promise<readonly KvListedJob[]> {
+    return listJobs(this.#store, nameOf(queue), options);
   }
 
   /** Returns the dead letters that a queue has now, the oldest first. */
-  listDeadLetters(queue: string, options: ListOptions = {}): Promise<readonly KvDeadLetter[]> {
-    return listDeadLetters(this.#store, queue, options);
+  listDeadLetters(queue: Named, options: ListOptions = {}): Promise<readonly KvDeadLetter[]> {
+    return listDeadLetters(this.#store, nameOf(queue), options);
   }
 
   /** Returns the schedules in order of their names. */

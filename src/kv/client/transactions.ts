@@ -22,9 +22,9 @@ import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
-import { enqueueOperation, jobOperation, messageRules } from "../protocol/new-jobs.ts";
+import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
 import type {
-  AnyQueue,
+  Named,
   JobIds,
   JobOptions,
   MessageOptions,
@@ -32,6 +32,9 @@ import type {
 } from "../protocol/new-jobs.ts";
 import { readKey, stored } from "./keys.ts";
 import type { KvRead } from "./keys.ts";
+import { keyIn } from "./table.ts";
+import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
+import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../util/scope.ts";
 
 /**
@@ -54,7 +57,19 @@ export interface TransactionWrites {
     options?: JobOptions,
   ): void;
   /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. */
-  publish(topic: string, data: unknown, options?: MessageOptions): void;
+  publish<Data extends Plain<Data>>(
+    topic: Topic<Data> | string,
+    data: Data,
+    options?: MessageOptions,
+  ): void;
+  /** Returns the writes to a table. */
+  table<Value>(table: KvTable<Value>): TableWrites<Value>;
+}
+
+/** A `KvTopic`. */
+interface Topic<Data> {
+  readonly name: string;
+  readonly publish: (data: Data) => unknown;
 }
 
 const expiryRules: Rules<keyof Expiry> = { ttlMs: anything, lease: anything };
@@ -89,13 +104,20 @@ export class CollectedWrites implements TransactionWrites {
     this.#add({ type: "increment", key, by });
   }
 
-  enqueue(queue: AnyQueue, data: unknown, options: JobOptions = {}): void {
+  enqueue(queue: Named, data: unknown, options: JobOptions = {}): void {
     this.#add(enqueueOperation(queue, data, options, this.#ids));
   }
 
-  publish(topic: string, data: unknown, options: MessageOptions = {}): void {
+  publish(topic: Named, data: unknown, options: MessageOptions = {}): void {
     checkOptions(options, messageRules);
-    this.#add(jobOperation({ ...options, type: "publish", topic, data }, this.#ids));
+    this.#add(jobOperation({ ...options, type: "publish", topic: nameOf(topic), data }, this.#ids));
+  }
+
+  table<Value>(table: KvTable<Value>): TableWrites<Value> {
+    return {
+      put: (key, value, expiry) => this.put(keyIn(table, key), value, expiry),
+      delete: (key) => this.delete(keyIn(table, key)),
+    };
   }
 
   /** Counts a read or a write. Throws `RAFT_INVALID_COMMAND` if there are more than 1,024. */
@@ -134,69 +156,157 @@ export interface TransactionClient extends TransactionWrites {
    * `append` and `increment`.
    */
   get(key: string): Promise<KvValue | undefined>;
+  /** Returns a table, with the type of its values. */
+  table<Value>(table: KvTable<Value>): TableInTransaction<Value>;
 }
 
 type KeyChange = Exclude<KvOperation, { readonly type: "get" }>;
 
 const ABSENT = { type: "absent" } as const;
 
-/** Implements `KvClient.transaction` for functions. */
-export async function runTransaction<Value>(
-  calls: StoreCalls,
-  ids: JobIds,
-  run: (tx: TransactionClient) => Value | Promise<Value>,
-  settings: ClientSettings,
-  options: CallOptions = {},
-): Promise<Value> {
-  checkOptions(options, callRules);
-  const { signal, timeoutMs = settings.timeoutMs } = options;
-  const { clock } = settings;
-  const deadline = clock.now() + timeoutMs;
-  let conflicts = 0;
+/** The parts of a client that its transactions share. */
+interface Shared {
+  readonly calls: StoreCalls;
+  readonly ids: JobIds;
+  readonly turns: Turns;
+  readonly settings: ClientSettings;
+}
+
+/** One call of `KvClient.transaction` with a function. */
+export class TransactionCall {
+  readonly #shared: Shared;
+  /** Position among the transactions of the client, starting at 1. */
+  readonly #number: number;
+  readonly #signal: AbortSignal | undefined;
+  readonly #timeoutMs: number;
+  readonly #deadline: number;
+  #conflicts = 0;
+  /** A transaction is in at most one line, so two of them never wait for each other. */
+  #place: Place | undefined;
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  constructor(shared: Shared, options: CallOptions = {}) {
+    checkOptions(options, callRules);
+    this.#shared = shared;
+    shared.turns.started += 1;
+    this.#number = shared.turns.started;
+    this.#signal = options.signal;
+    this.#timeoutMs = options.timeoutMs ?? shared.settings.timeoutMs;
+    this.#deadline = shared.settings.clock.now() + this.#timeoutMs;
+  }
+
+  /** Runs the function until its result counts. */
+  async run<Value>(run: (tx: TransactionClient) => Value | Promise<Value>): Promise<Value> {
+    const { calls, ids, turns } = this.#shared;
+    try {
+      for (;;) {
+        this.#rest();
+        const seen = new Map<string, Seen>();
+        const attempt = new Attempt(async (key) => {
+          const found = await this.#read(key);
+          seen.set(key, found);
+          return found.read;
+        }, ids);
+        const result = (async () => run(attempt.tx))();
+        const hasReturned = await result.then(
+          () => true,
+          () => false,
+        );
+        const transaction = attempt.end(hasReturned);
+        let conflict: Conflict | undefined;
+        if ([...seen.values()].some(({ timeline }) => timeline !== calls.timeline)) conflict = {};
+        else if (transaction !== undefined) conflict = await this.#commit(transaction, seen);
+        if (conflict === undefined) {
+          turns.leave(this.#place, this.#place && seen.get(this.#place.key));
+          return await result;
+        }
+        await this.#waitAfter(conflict);
+      }
+    } finally {
+      turns.leave(this.#place);
+    }
+  }
+
   /** Returns the options of the next call. Throws if the transaction was aborted or no time is left. */
-  const rest = (): { readonly signal: AbortSignal | undefined; readonly timeoutMs: number } => {
+  #rest(): { readonly signal: AbortSignal | undefined; readonly timeoutMs: number } {
+    const signal = this.#signal;
     if (signal?.aborted === true)
       throw rejection("RAFT_ABORTED", "the transaction was aborted", { cause: signal.reason });
-    const restMs = deadline - clock.now();
+    const restMs = this.#deadline - this.#shared.settings.clock.now();
     if (restMs > 0) return { signal, timeoutMs: restMs };
-    const text = `the transaction has not succeeded within ${timeoutMs} ms`;
-    throw rejection("RAFT_TIMEOUT", `${text}; conflicts with other writes: ${conflicts}`);
-  };
-  for (;;) {
-    rest();
-    let timeline: string | undefined;
-    const attempt = new Attempt(async (key) => {
-      const read = await readKey(calls, key, rest());
-      timeline ??= calls.timeline;
-      return read;
-    }, ids);
-    const result = (async () => run(attempt.tx))();
-    const hasReturned = await result.then(
-      () => true,
-      () => false,
-    );
-    const transaction = attempt.end(hasReturned);
-    const isComparable = timeline === undefined || timeline === calls.timeline;
-    if (isComparable && (transaction === undefined || (await commit(calls, transaction, rest()))))
-      return result;
-    const delayMs = retryDelay(conflicts, settings);
-    conflicts += 1;
-    await pause(clock, Math.min(delayMs, rest().timeoutMs), signal);
+    const text = `the transaction has not succeeded within ${this.#timeoutMs} ms`;
+    throw rejection("RAFT_TIMEOUT", `${text}; conflicts with other writes: ${this.#conflicts}`);
+  }
+
+  async #read(key: string): Promise<Seen> {
+    const { calls, turns } = this.#shared;
+    // New transactions could otherwise overtake those that wait, again and again.
+    if (this.#place === undefined && turns.hasLine(key)) await this.#join(key).wait.ended();
+    const options = this.#rest();
+    if (this.#place?.key === key) {
+      const { seen } = this.#place;
+      this.#place.seen = undefined;
+      // An older state may have been replaced before this transaction started.
+      if (seen?.timeline === calls.timeline && seen.started >= this.#number) return seen;
+    }
+    const { started } = turns;
+    const read = await readKey(calls, key, options);
+    return { read, timeline: calls.timeline, started };
+  }
+
+  /**
+   * Returns the conflict if a condition did not hold, and otherwise updates `seen`. An error is final: if its outcome is unknown, the writes
+   * may have taken effect, so the function must not run again.
+   */
+  async #commit(
+    transaction: TransactionCommand,
+    seen: Map<string, Seen>,
+  ): Promise<Conflict | undefined> {
+    const { calls, turns } = this.#shared;
+    const { started } = turns;
+    // A read that the function has not awaited can end later, and has no condition.
+    const checked = transaction.when.find(({ key }) => key === this.#place?.key)?.key;
+    const { index, result } = await calls.call(transaction, this.#rest());
+    if (result.status === "conflict") return { key: transaction.when[result.failedAt]?.key };
+    if (result.status === "aborted")
+      throw failureOf(transaction.then[result.failedAt], result.cause.status);
+    const before = checked === undefined ? undefined : seen.get(checked);
+    seen.clear();
+    if (checked === undefined || before === undefined) return undefined;
+    let { value, modifiedIndex } = before.read;
+    for (const write of transaction.then.filter(isChange).filter(({ key }) => key === checked)) {
+      value = valueAfter(write, value);
+      modifiedIndex = value === undefined ? undefined : index;
+    }
+    seen.set(checked, { ...before, read: { index, value, modifiedIndex }, started });
+    return undefined;
+  }
+
+  /** Waits for the transactions of this client that conflict at the same key. If there are none, waits for a growing time. */
+  async #waitAfter({ key }: Conflict): Promise<void> {
+    const { turns, settings } = this.#shared;
+    const delayMs = retryDelay(this.#conflicts, settings);
+    this.#conflicts += 1;
+    const place = this.#place;
+    if (key !== undefined && !(place?.key === key && turns.hasTurn(place))) {
+      const joined = this.#join(key);
+      if (!turns.hasTurn(joined)) return joined.wait.ended();
+    }
+    await pause(settings.clock, Math.min(delayMs, this.#rest().timeoutMs), this.#signal);
+  }
+
+  #join(key: string): Place {
+    const { turns } = this.#shared;
+    const { signal, timeoutMs } = this.#rest();
+    turns.leave(this.#place);
+    this.#place = turns.join(key, signal, timeoutMs);
+    return this.#place;
   }
 }
 
-/**
- * Returns false if a condition did not hold. An error is final: if its outcome is unknown, the writes may have taken effect, so the function
- * must not run again.
- */
-async function commit(
-  calls: StoreCalls,
-  transaction: TransactionCommand,
-  options: CallOptions,
-): Promise<boolean> {
-  const { result } = await calls.call(transaction, options);
-  if (result.status !== "aborted") return result.status === "committed";
-  throw failureOf(transaction.then[result.failedAt], result.cause.status);
+/** The reason for another run. It has no key if the cluster was replaced. */
+interface Conflict {
+  readonly key?: string | undefined;
 }
 
 /** One run of the function. */
@@ -216,7 +326,14 @@ class Attempt {
   constructor(load: (key: string) => Promise<KvRead<StoredValue>>, ids: JobIds) {
     this.#load = load;
     this.#writes = new CollectedWrites(ids);
-    this.tx = Object.assign(this.#writes, { get: async (key: string) => this.#get(key) });
+    const writesTo = this.#writes.table.bind(this.#writes);
+    this.tx = Object.assign(this.#writes, {
+      get: async (key: string) => this.#get(key),
+      table: <Value>(table: KvTable<Value>): TableInTransaction<Value> => ({
+        ...writesTo(table),
+        get: async (key) => (await this.#get(keyIn(table, key))) as Value | undefined,
+      }),
+    });
   }
 
   /**
@@ -227,7 +344,7 @@ class Attempt {
     this.#writes.end();
     const writes = hasReturned ? this.#writes.operations : [];
     if (writes.length === 0 && this.#since <= this.#until) return undefined;
-    return { type: "transaction", when: this.#conditions, then: writes, else: [] };
+    return { type: "transaction", when: [...this.#conditions], then: writes, else: [] };
   }
 
   async #get(key: string): Promise<KvValue | undefined> {

@@ -41,15 +41,20 @@ const characters = `${MAX_KEY_LENGTH} characters without a lone surrogate`;
 const keyRule = must(`a text of 1 to ${characters}`, isKey);
 const rules: Rules = { key: keyRule, prefix: prefixRule, after: integer(0), signal: abortSignal };
 
-/** Throws `RAFT_INVALID_OPTION`, or `RAFT_STOPPED` if the client is closed. */
-export function watch(calls: Calls, options: WatchOptions): AsyncIterableIterator<KvEvent> {
+/** Throws `RAFT_INVALID_OPTION`, or `RAFT_STOPPED` if the client is closed. Keys in options and events are relative to the prefix `base`. */
+export function watch(
+  calls: Calls,
+  options: Partial<Record<"key" | "prefix", string | undefined>> &
+    Pick<WatchOptions, "after" | "signal">,
+  base: string = "",
+): AsyncIterableIterator<KvEvent> {
   checkOptions(options, rules);
   const { key, prefix, after, signal } = options;
   if ((key === undefined) === (prefix === undefined))
     throwIfInvalid(["a watch needs either a key or a prefix"]);
   if (calls.closing.aborted) throw rejection("RAFT_STOPPED", "the client is closed");
   const selection = { isPrefix: key === undefined, text: key ?? prefix ?? "" };
-  const reader = new ChangeReader(calls, selection);
+  const reader = new ChangeReader(calls, selection, base);
   return new Events(calls.closing, signal, (ending) => eventsOf(reader, after, ending));
 }
 
@@ -117,10 +122,14 @@ interface Page {
 export class ChangeReader {
   readonly #calls: Calls;
   readonly #selection: Selection;
+  readonly #base: string;
 
-  constructor(calls: Calls, selection: Selection) {
+  /** The keys in `selection` and in all events are relative to the prefix `base`. Throws `RAFT_INVALID_OPTION`. */
+  constructor(calls: Calls, { isPrefix, text }: Selection, base: string) {
+    throwIfInvalid(prefixRule("the key with the name of its table", base + text));
     this.#calls = calls;
-    this.#selection = selection;
+    this.#selection = { isPrefix, text: base + text };
+    this.#base = base;
   }
 
   /** Returns the state. `options` apply to each request. */
@@ -147,7 +156,10 @@ export class ChangeReader {
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
     for (;;) {
-      for (const entry of page.entries) found.set(entry.key, { type: "put", ...decoded(entry) });
+      for (const entry of page.entries) {
+        const change = this.#delivered({ type: "put", ...entry });
+        found.set(change.key, change);
+      }
       while (position.index < page.position.index) {
         const since: Step | undefined = await this.#changes(position, false, options);
         if (since === undefined) return undefined;
@@ -191,7 +203,7 @@ export class ChangeReader {
     const accept = (_: LogIndex, value: unknown): Step | undefined => {
       const found = changesFrom((value as ChangesAnswer).encoded);
       if (found === undefined) return undefined;
-      const changes = found.changes.map((each) => (each.type === "put" ? decoded(each) : each));
+      const changes = found.changes.map((each) => this.#delivered(each));
       const event = { type: "changes", index: found.index, changes } as const;
       return { event, position: this.#at(found.index) };
     };
@@ -201,6 +213,12 @@ export class ChangeReader {
       if (isRaftError(error, "RAFT_LOST")) return undefined;
       throw error;
     }
+  }
+
+  /** Converts a change to the form that the application gets. */
+  #delivered(change: KvChange): KvChange<KvValue> {
+    const key = change.key.slice(this.#base.length);
+    return change.type === "put" ? { ...decoded(change), key } : { ...change, key };
   }
 
   /** Returns the position of an answer that has just arrived. */

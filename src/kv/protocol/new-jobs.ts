@@ -26,8 +26,14 @@ export interface QueueDefinition<Data> {
   readonly [DATA]: (data: Data) => Data;
 }
 
-/** A queue with any data: its definition, or its name. */
-export type AnyQueue = string | { readonly name: string };
+/** The definition of a queue that accepts this data, and perhaps other data. */
+export interface QueueFor<Data> {
+  readonly name: string;
+  readonly [DATA]: (data: Data) => unknown;
+}
+
+/** A queue or a topic with any data, or its name. */
+export type Named = string | { readonly name: string };
 
 /**
  * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs. Throws `RAFT_INVALID_OPTION`.
@@ -42,8 +48,8 @@ export function defineQueue<Data extends Plain<Data>>(name: string): QueueDefini
   return Object.freeze({ name }) as QueueDefinition<Data>;
 }
 
-/** Returns the name of a queue. The caller checks it. */
-export function nameOf(queue: AnyQueue): string {
+/** Returns the name of a queue or a topic. The caller checks it. */
+export function nameOf(queue: Named): string {
   return (isObject(queue) && "name" in queue ? queue.name : queue) as string;
 }
 
@@ -104,7 +110,7 @@ export const messageRules: Rules<keyof MessageOptions> = { id: anything };
  * `RAFT_TOO_LARGE`. `encodeCommand` checks the name and the values of the options.
  */
 export function enqueueOperation(
-  queue: AnyQueue,
+  queue: Named,
   data: unknown,
   options: JobOptions,
   ids: Pick<JobIds, "next">,

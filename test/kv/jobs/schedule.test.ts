@@ -38,7 +38,7 @@ test("more than 1,000 schedules are listed in several parts", async () => {
   await setup.client.close();
 });
 
-test.each<[Partial<ScheduleOptions>, string]>([
+test.each<[Partial<Extract<ScheduleOptions, { queue: string }>>, string]>([
   [{ cron: "0 24 * * *" }, 'the field "hour" of cron must be'],
   [{ cron: "0 0 30 2 *" }, 'the field "day of month" of cron must be'],
   [{ timeZone: "Berlin" }, 'timeZone must be a time zone such as "Europe/Berlin", not "Berlin"'],

@@ -375,6 +375,114 @@ test("a transaction that is aborted while it waits rejects at once, and an abort
   expect(clock.timers).toBe(0);
 });
 
+/** Takes one from `a`, unless it is 0. Returns whether it has. */
+async function buy(tx: TransactionClient): Promise<boolean> {
+  const stock = Number(await tx.get("a"));
+  if (stock > 0) tx.put("a", stock - 1);
+  return stock > 0;
+}
+
+test("store rule 16: functions of one client that conflict at a key run at most twice, and each stock is sold once", async () => {
+  const setup = await setUpAccounts();
+  const { clock, client } = setup;
+  let runs = 0;
+  const buyers = Array.from({ length: 500 }, () =>
+    client.transaction((tx) => {
+      runs += 1;
+      return buy(tx);
+    }),
+  );
+  const bought = await outcome(clock, Promise.all(buyers));
+  expect(bought.filter(Boolean)).toHaveLength(50);
+  expect(runs).toBe(999);
+  expect(await valueOf(setup, "a")).toBe(0);
+  await client.close();
+  expect(clock.timers).toBe(0);
+});
+
+test("500 buyers of one article at once need fewer round trips than one after another", async () => {
+  const setup = await setUpAccounts();
+  const { clock, cluster, client } = setup;
+  const roundTripsOf = async (call: Promise<unknown>): Promise<number> => {
+    const before = cluster.frames.length;
+    await outcome(clock, call);
+    return cluster.frames.length - before;
+  };
+  write(cluster, { type: "put", key: "a", value: 1000 });
+
+  const inOrder = await roundTripsOf(
+    (async () => {
+      for (let n = 0; n < 500; n += 1) await client.transaction(buy);
+    })(),
+  );
+  const atOnce = await roundTripsOf(Promise.all(Array.from({ length: 500 }, () => client.transaction(buy))));
+
+  expect(atOnce).toBeLessThan(0.6 * inOrder);
+  expect(await valueOf(setup, "a")).toBe(0);
+  await client.close();
+});
+
+/** Starts a transaction that has a conflict at `a`, and so gets the turn. Its second run calls `during` after it has read `a`. */
+function withTurn({ cluster, client }: Setup, during: () => unknown): Promise<void> {
+  let runs = 0;
+  return client.transaction(async (tx) => {
+    await tx.get("a");
+    runs += 1;
+    if (runs === 2) await during();
+    if (runs > 1) return;
+    write(cluster, { type: "put", key: "a", value: 1 });
+    tx.put("b", 0);
+  });
+}
+
+test("store rule 16: a function that waits for its turn sees a write that was acknowledged before its call", async () => {
+  const setup = await setUpAccounts();
+  const { clock, cluster, client } = setup;
+  let later: Promise<unknown> = Promise.resolve();
+  const first = withTurn(setup, () => {
+    write(cluster, { type: "put", key: "a", value: 2 });
+    later = client.transaction((tx) => tx.get("a"));
+  });
+  await outcome(clock, first);
+  expect(await outcome(clock, later)).toBe(2);
+  await client.close();
+});
+
+test("a function that waits for a transaction behind it loses its turn after a second", async () => {
+  const setup = await setUpAccounts();
+  const { clock, client } = setup;
+  const start = clock.now();
+  const call = withTurn(setup, () => client.transaction(buy));
+  await outcome(clock, call);
+  expect(clock.now() - start).toBeGreaterThanOrEqual(1000);
+  expect(clock.now() - start).toBeLessThan(1100);
+  expect(await valueOf(setup, "a")).toBe(0);
+  await client.close();
+});
+
+test("a transaction that waits for its turn ends with its time limit and its signal", async () => {
+  const setup = await setUpAccounts();
+  const { clock, client } = setup;
+  const stop = new AbortController();
+  let ends: unknown;
+  const start = clock.now();
+  const call = withTurn(setup, async () => {
+    const all = [{ timeoutMs: 50 }, { signal: stop.signal }].map((each) =>
+      client.transaction(buy, each),
+    );
+    stop.abort();
+    ends = await Promise.allSettled(all);
+  });
+  await outcome(clock, call);
+  expect(ends).toMatchObject([
+    { reason: { code: "RAFT_TIMEOUT" } },
+    { reason: { code: "RAFT_ABORTED" } },
+  ]);
+  expect(clock.now() - start).toBeLessThan(200);
+  await client.close();
+  expect(clock.timers).toBe(0);
+});
+
 const ACCOUNTS = ["a", "b", "c", "d"];
 const IDS = ["n1", "n2", "n3"];
 

@@ -25,8 +25,14 @@ import { refusalError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
-import { jobOperation, jobRules, messageRules } from "../../protocol/new-jobs.ts";
-import type { JobIds, JobOptions, MessageOptions } from "../../protocol/new-jobs.ts";
+import { jobOperation, jobRules, messageRules, nameOf } from "../../protocol/new-jobs.ts";
+import type {
+  JobIds,
+  JobOptions,
+  MessageOptions,
+  Named,
+  QueueFor,
+} from "../../protocol/new-jobs.ts";
 import { Worker } from "./worker.ts";
 
 /** The settings of a queue. */
@@ -353,13 +359,13 @@ export class KvTopic<Data = unknown> {
   }
 
   /** Adds all later messages to a queue as jobs. Every process can call this. Rejects with `RAFT_INVALID_OPTION` beyond 100 queues. */
-  subscribe(queue: string, options?: CallOptions): Promise<void> {
-    return this.#subscribe(queue, true, options);
+  subscribe(queue: QueueFor<Data> | string, options?: CallOptions): Promise<void> {
+    return this.#subscribe(nameOf(queue), true, options);
   }
 
   /** Ends the subscription of a queue. The jobs that it already has remain. */
-  unsubscribe(queue: string, options?: CallOptions): Promise<void> {
-    return this.#subscribe(queue, false, options);
+  unsubscribe(queue: Named, options?: CallOptions): Promise<void> {
+    return this.#subscribe(nameOf(queue), false, options);
   }
 
   /**

@@ -6,12 +6,24 @@ import { rejection } from "../../../errors.ts";
 import { anything, checkOptions, throwIfInvalid } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
+import type { KvValue } from "../../protocol/plain-data.ts";
 import { scheduleCommands } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
-import { jsonFrom } from "../../protocol/new-jobs.ts";
+import { jsonFrom, nameOf } from "../../protocol/new-jobs.ts";
+import type { Named, QueueDefinition } from "../../protocol/new-jobs.ts";
 
-/** A schedule, which adds a job to a queue at each occurrence. */
-export interface ScheduleOptions extends CallOptions {
+/**
+ * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. Its default is `{}`
+ * if `queue` is a name.
+ */
+export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
+  (
+    | { readonly queue: QueueDefinition<Data>; readonly data: Data }
+    | { readonly queue: string; readonly data?: Data | undefined }
+  );
+
+/** The occurrences of a schedule. */
+interface ScheduleTimes extends CallOptions {
   /**
    * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30 from
    * Monday to Friday. If neither field for days begins with `*`, one of them is enough.
@@ -19,9 +31,6 @@ export interface ScheduleOptions extends CallOptions {
   readonly cron: string;
   /** The name of the time zone, such as `"Europe/Berlin"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
-  readonly queue: string;
-  /** The data of each job: plain JSON of at most 16 KiB. Default `{}`. */
-  readonly data?: unknown;
   /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
   readonly overlap?: "skip" | "allow" | undefined;
   /**
@@ -36,7 +45,7 @@ export const scheduleRules: Rules<keyof ScheduleOptions> = {
   ...callRules,
   cron: cronRule,
   timeZone: timeZoneRule,
-  queue: rulesOfCommand.queue,
+  queue: (name, queue) => rulesOfCommand.queue(name, nameOf(queue as Named)),
   data: anything,
   overlap: rulesOfCommand.overlap,
   catchUpMs: rulesOfCommand.catchUpMs,
@@ -46,12 +55,13 @@ export const scheduleRules: Rules<keyof ScheduleOptions> = {
 export async function setSchedule(
   calls: StoreCalls,
   name: string,
-  options: ScheduleOptions,
+  options: ScheduleTimes & { readonly queue: Named; readonly data?: unknown },
 ): Promise<void> {
   checkName(name);
   checkOptions(options, scheduleRules, ["cron", "queue"]);
-  const { cron, timeZone = "UTC", queue, data = {}, overlap = "skip" } = options;
+  const { cron, timeZone = "UTC", data = {}, overlap = "skip" } = options;
   const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
+  const queue = nameOf(options.queue);
   const settings = { cron, timeZone, queue, data: jsonFrom("data", data), overlap, catchUpMs };
   const command = { type: "set-schedule", name, ...settings } as const;
   const { result } = await calls.call(command, { signal, timeoutMs });

@@ -1,0 +1,133 @@
+/** Tables: typed views of the keys with a prefix. */
+
+import type { Calls } from "../../client/calls.ts";
+import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import { format, must, throwIfInvalid } from "../../util/check-options.ts";
+import { rangeQuery } from "../protocol/keys.ts";
+import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
+import { isKey } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { loadCache } from "./cache.ts";
+import type { KvCache } from "./cache.ts";
+import type { KvRange, KvRead, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import { watch } from "./watch.ts";
+import type { KvEvent } from "./watch.ts";
+
+/** Options for `KvTable.watch`. Without `key` and `prefix`, it watches the whole table. */
+export interface TableWatchOptions {
+  readonly key?: string | undefined;
+  readonly prefix?: string | undefined;
+  /** See `WatchOptions`. */
+  readonly after?: LogIndex | undefined;
+  /** Ends the watch, without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The writes of a transaction to a table. They work like those of `TransactionWrites`. */
+export interface TableWrites<Value> {
+  put(key: string, value: Value, expiry?: Expiry): void;
+  delete(key: string): void;
+}
+
+/** A table as the function of a transaction sees it. */
+export interface TableInTransaction<Value> extends TableWrites<Value> {
+  get(key: string): Promise<Value | undefined>;
+}
+
+/** The calls of a `KvClient` for keys. */
+interface KeyCalls {
+  get(key: string, options?: ReadCallOptions): Promise<KvRead<unknown>>;
+  range(range: RangeOptions, options?: ReadCallOptions): Promise<KvRange<unknown>>;
+  put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
+  delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
+  compareAndSet(
+    key: string,
+    expected: Expectation<KvValue>,
+    value: KvValue | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite<unknown>>;
+}
+
+const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
+
+/**
+ * The keys of the store that begin with `NAME/`, whose values have one type. All keys in arguments and results are without this prefix, and
+ * otherwise the methods work like those of `KvClient`. Only the compiler checks the type: other programs can write other values.
+ */
+export class KvTable<Value> {
+  readonly name: string;
+  readonly #keys: KeyCalls;
+  readonly #calls: Calls;
+
+  /** Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`. */
+  constructor(keys: KeyCalls, calls: Calls, name: string) {
+    throwIfInvalid(nameRule("the name of a table", name));
+    this.name = name;
+    this.#keys = keys;
+    this.#calls = calls;
+  }
+
+  async get(key: string, options?: ReadCallOptions): Promise<KvRead<Value>> {
+    return (await this.#keys.get(keyIn(this, key), options)) as KvRead<Value>;
+  }
+
+  async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange<Value>> {
+    const { name } = this;
+    const { start = "", end, limit, reverse } = rangeQuery(range);
+    // "0" is the character after "/".
+    const bounds = {
+      start: `${name}/${start}`,
+      end: end === undefined ? `${name}0` : `${name}/${end}`,
+    };
+    const found = await this.#keys.range({ ...bounds, limit, reverse }, options);
+    const entries = found.entries.map((each) => ({
+      ...each,
+      key: each.key.slice(name.length + 1),
+    }));
+    return { ...found, entries } as KvRange<Value>;
+  }
+
+  async put(key: string, value: Value, options?: PutOptions): Promise<KvWrite<Value>> {
+    return (await this.#keys.put(keyIn(this, key), value as KvValue, options)) as KvWrite<Value>;
+  }
+
+  async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
+    return (await this.#keys.delete(keyIn(this, key), options)) as KvWrite<Value>;
+  }
+
+  async compareAndSet(
+    key: string,
+    expected: Expectation<Value>,
+    value: Value | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite<Value>> {
+    const [before, after] = [expected as Expectation<KvValue>, value as KvValue | undefined];
+    return (await this.#keys.compareAndSet(
+      keyIn(this, key),
+      before,
+      after,
+      options,
+    )) as KvWrite<Value>;
+  }
+
+  watch(options: TableWatchOptions = {}): AsyncIterableIterator<KvEvent<Value>> {
+    const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
+    return watch(this.#calls, all, `${this.name}/`) as AsyncIterableIterator<KvEvent<Value>>;
+  }
+
+  /** Without `prefix`, the cache has the whole table. */
+  cache(
+    options: CallOptions & { readonly prefix?: string | undefined } = {},
+  ): Promise<KvCache<Value>> {
+    return loadCache(this.#calls, { ...options, prefix: options.prefix ?? "" }, `${this.name}/`);
+  }
+}
+
+/** Returns the key of the store for a key of a table. Throws `RAFT_INVALID_COMMAND`. */
+export function keyIn(table: { readonly name: string }, key: string): string {
+  // Otherwise `undefined` would become a part of a valid key.
+  if (typeof key === "string" && key !== "") return `${table.name}/${key}`;
+  throw rejection("RAFT_INVALID_COMMAND", `a key must be a non-empty string, not ${format(key)}`);
+}
