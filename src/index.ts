@@ -29,7 +29,7 @@ export type { ClientService, NodeOptions } from "./node/node.ts";
 export type { CompletionHandler } from "./interfaces/results.ts";
 export { Topics, Wait } from "./interfaces/waiting.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
-export type { JsonStateOptions } from "./interfaces/json-state.ts";
+export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied, ReadArguments } from "./interfaces/results.ts";
 export type { LeaderTask, LedCluster } from "./interfaces/state-machine.ts";
 export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";

@@ -13,6 +13,7 @@ import type {
   AnswerOf,
   Answered,
   Applied,
+  CommandOf,
   QueryOf,
   ReadArguments,
   ResultOf,
@@ -94,7 +95,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * Rejects with `RAFT_APPLY_FAILED` and the outcome `"unknown"` if the command was applied, but its result is not plain data
    * or is longer than 8 MiB.
    */
-  propose(command: Uint8Array, options?: CallOptions): Promise<Applied<ResultOf<Machine>>> {
+  propose(command: CommandOf<Machine>, options?: CallOptions): Promise<Applied<ResultOf<Machine>>> {
     return orReject(() => {
       if (!(command instanceof Uint8Array)) {
         const text = `a command must be a Uint8Array, not ${format(command)}`;

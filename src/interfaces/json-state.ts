@@ -4,6 +4,11 @@ import { rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
 import type { Wait } from "./waiting.ts";
 
+declare const COMMAND: unique symbol;
+
+/** The bytes of a command for `jsonState`. The property exists only for the compiler. */
+export type JsonCommand<Command> = Uint8Array & { readonly [COMMAND]: Command };
+
 export interface JsonStateOptions<State extends object, Command, Result, Query, Answer> {
   /** The name of the state machine, see `StateMachine.name`. */
   readonly name?: string | undefined;
@@ -13,6 +18,12 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
    */
   readonly initial: State;
   /**
+   * Checks a command before it enters the log. If it returns false or throws, the command is rejected with `RAFT_INVALID_COMMAND`, and
+   * `apply` never gets it. Use it if commands come from requests, whose bodies the compiler cannot check. By default, all JSON except `null`
+   * is accepted.
+   */
+  readonly check?: ((command: unknown) => boolean) | undefined;
+  /**
    * Changes the state and returns the result of the command. The same rules as for `StateMachine.apply` hold: no clock, no
    * randomness, no exceptions. `entry` has the log index and the cluster time.
    */
@@ -20,6 +31,9 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
   /** Answers a query without changing the state. By default the answer is a copy of the whole state. */
   readonly query?: ((state: State, query: Query) => Answer | Wait) | undefined;
 }
+
+/** Maximum number of characters of a command in an error message. */
+const MAX_QUOTED = 200;
 
 /**
  * Replicates a value that is plain JSON. Commands are created with `jsonCommand`. Good for states of up to a few megabytes, since
@@ -35,14 +49,23 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
  * await node.propose(jsonCommand({ add: 5 }));
  * ```
  *
- * The result of a command that is not valid JSON is `undefined`; `apply` is not called for it.
+ * `propose` only accepts the type of commands that `apply` has. So does a `RaftClient` that was created with `connect<typeof stateMachine>`.
+ * Bytes that are not JSON are rejected. If the log contains them anyway, their result is `undefined`, and `apply` is not called.
  */
 export function jsonState<State extends object, Command, Result, Query = void, Answer = State>(
   options: JsonStateOptions<State, Command, Result, Query, Answer>,
-): StateMachine<Result | undefined, Query, Answer> {
+): StateMachine<Result | undefined, Query, Answer, JsonCommand<Command>> {
+  const { check = (command) => command !== null } = options;
   let state = structuredClone(options.initial);
   return {
     name: options.name,
+    checkCommand(payload) {
+      const command = commandFrom(payload);
+      if (command === undefined) throw new TypeError("the command is not JSON: use jsonCommand");
+      if (check(command.value)) return;
+      const text = JSON.stringify(command.value).slice(0, MAX_QUOTED);
+      throw new TypeError(`the state machine does not accept the command ${text}`);
+    },
     apply: (entries) =>
       entries.map((entry) => {
         const command = commandFrom(entry.payload);
@@ -66,9 +89,9 @@ export function jsonState<State extends object, Command, Result, Query = void, A
 }
 
 /** Encodes a command for `jsonState`. Throws `RAFT_INVALID_COMMAND` if it cannot be converted to JSON. */
-export function jsonCommand(command: unknown): Uint8Array {
+export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
   const text = JSON.stringify(command) as string | undefined;
-  if (text !== undefined) return Buffer.from(text);
+  if (text !== undefined) return Buffer.from(text) as Uint8Array as JsonCommand<Command>;
   throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON, not ${typeof command}`);
 }
 

@@ -26,6 +26,10 @@ export type ReadArguments<Query, Options> = unknown extends Query
 /** The type of a state machine's results. */
 export type ResultOf<Machine> = Machine extends StateMachine<infer Result> ? Result : never;
 
+/** The type of a state machine's commands. */
+export type CommandOf<Machine> =
+  Machine extends StateMachine<unknown, never, unknown, infer Command> ? Command : Uint8Array;
+
 /** The type of the queries that a state machine answers. */
 export type QueryOf<Machine> = Machine extends StateMachine<unknown, infer Query> ? Query : never;
 

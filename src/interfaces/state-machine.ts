@@ -22,12 +22,19 @@ export interface AppliedCommand {
  * `time` instead of `Date.now()`.
  *
  * **Errors.** An exception in `apply` stops the node with `RAFT_APPLY_FAILED`. For an invalid command, return a result that
- * says so.
+ * says so, or refuse it in `checkCommand`.
+ *
+ * **Types.** `Command` is the type that `propose` accepts. It is bytes, perhaps with a mark for the compiler, as `JsonCommand` has.
  *
  * **Deadlocks.** `apply` and `restore` must not await `propose`, `read` or `stop` of their own node, because these wait for
  * `apply` and `restore`.
  */
-export interface StateMachine<Result = unknown, Query = unknown, Answer = unknown> {
+export interface StateMachine<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+> {
   /**
    * Says what the commands and the state mean, for example `"counter"`: 1 to 64 characters. Default `"unnamed"`. Members, clients,
    * data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`, before anything is written.
@@ -69,7 +76,12 @@ export interface StateMachine<Result = unknown, Query = unknown, Answer = unknow
    * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
    */
-  encodeCommand?(command: Uint8Array): Uint8Array;
+  encodeCommand?(command: Command): Uint8Array;
+  /**
+   * Checks a command before it enters the log, also if a client has sent it. `payload` is what `apply` would receive. If it throws, the
+   * command is rejected with `RAFT_INVALID_COMMAND` and this message. Commands that are in the log already are not checked again.
+   */
+  checkCommand?(payload: Uint8Array): void;
   /**
    * Says whether the leader accepts a command although a disk is full. `payload` is what `apply` would receive. Only the leader calls
    * it, and only if space is low. By default, commands of up to 1 KiB use the reserve, because they may delete something, and longer

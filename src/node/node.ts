@@ -37,6 +37,7 @@ import { applyError, fatalError } from "./failures.ts";
 import { Handover } from "./members/handover.ts";
 import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type { StateMachine } from "../interfaces/state-machine.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
@@ -54,7 +55,10 @@ export interface NodeOptions<
   Result = unknown,
   Query = unknown,
   Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
 > extends MemberOptions<Result, Query, Answer> {
+  /** The state machine that the cluster replicates. */
+  readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
   /** Handles client connections. Without it they are rejected. */
   readonly onClient?: ClientService<Result, Query, Answer> | undefined;
 }
@@ -72,7 +76,12 @@ const UNUSED_TRANSPORT: Pick<Transport, "close"> = { close: () => Promise.resolv
  * await node.stop();
  * ```
  */
-export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
+export class RaftNode<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+>
   extends EventEmitter<RaftNodeEvents>
   implements AsyncDisposable
 {
@@ -95,16 +104,16 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
    * Rejects with `RAFT_INVALID_OPTION`, or with an error of `Storage.open` or `Transport.start`. In that case everything is
    * closed again.
    */
-  static async start<Result, Query, Answer>(
-    options: NodeOptions<Result, Query, Answer>,
-  ): Promise<RaftNode<Result, Query, Answer>> {
+  static async start<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+    options: NodeOptions<Result, Query, Answer, Command>,
+  ): Promise<RaftNode<Result, Query, Answer, Command>> {
     const checked = settingsOf(options);
     const { name, transport } = checked;
     // If this rejects, do not close the transport: another node may be using it.
     const opened = await openData(checked);
     const nodeId = idOf(name, opened.storeId);
     const settings = { ...checked, raft: { ...checked.raft, id: nodeId } };
-    let node: RaftNode<Result, Query, Answer> | undefined;
+    let node: RaftNode<Result, Query, Answer, Command> | undefined;
     try {
       node = new RaftNode(settings, opened, options.onClient);
       await transport.start({ ...settings, nodeId }, node.#transportHandler());
@@ -156,7 +165,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
    * `RAFT_STOPPED`, `RAFT_ABORTED`. If it is `"unknown"`, the command can still be applied: `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED`,
    * `RAFT_STOPPED`. If the node stops because of an error, calls reject with the code of that error and either outcome.
    */
-  propose(command: Uint8Array, options: CallOptions = {}): Promise<Applied<Result>> {
+  propose(command: Command, options: CallOptions = {}): Promise<Applied<Result>> {
     return orReject(() => {
       checkOptions(options, callRules);
       let ticket = -1;
@@ -174,7 +183,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
    * Like `propose`, but passes the result to `handler` instead of a promise, and does not copy the command: do not change its
    * bytes afterwards. Throws `RAFT_INVALID_OPTION` if the handler is invalid.
    */
-  submit(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void {
+  submit(command: Command, handler: CompletionHandler<Result>, requestId: number): void {
     checkHandler(handler);
     this.#submit(command, handler, requestId);
   }
@@ -182,7 +191,7 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   /** Like `submit`, for a payload that `apply` receives unchanged. `withClients` uses it for the commands of clients. */
   submitEncoded(payload: Uint8Array, handler: CompletionHandler<unknown>, requestId: number): void {
     checkHandler(handler);
-    this.#driver.submit(payload, handler, requestId);
+    this.#submit(payload, handler, requestId, true);
   }
 
   /**
@@ -338,12 +347,20 @@ export class RaftNode<Result = unknown, Query = unknown, Answer = unknown>
   }
 
   /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
-  #submit(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): number {
+  #submit(
+    command: Uint8Array,
+    handler: CompletionHandler<Result>,
+    requestId: number,
+    isEncoded = false,
+  ): number {
     const { stateMachine } = this.#settings;
     let payload = command;
     try {
       // `Proposals` refuses other types, which programs in plain JavaScript can pass.
-      if (command instanceof Uint8Array) payload = stateMachine.encodeCommand?.(command) ?? command;
+      if (command instanceof Uint8Array) {
+        if (!isEncoded) payload = stateMachine.encodeCommand?.(command) ?? command;
+        stateMachine.checkCommand?.(payload);
+      }
     } catch (cause) {
       handler.failed(requestId, rejection("RAFT_INVALID_COMMAND", messageOf(cause), { cause }));
       return -1;

@@ -213,6 +213,12 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return encodeSessionCommand({ type: "plain", payload });
   }
 
+  checkCommand(payload: Uint8Array): void {
+    if (this.#machine.checkCommand === undefined) return;
+    const command = decodeSessionCommand(payload);
+    if (command !== undefined && "payload" in command) this.#machine.checkCommand(command.payload);
+  }
+
   /** A client needs a session to delete something, and the number of sessions is limited. */
   whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
     const command = decodeSessionCommand(payload);

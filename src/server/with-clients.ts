@@ -65,8 +65,13 @@ const rules: Rules<keyof WithClientsOptions> = {
 };
 
 /** The options `stateMachine` and `onClient` of `RaftNode.start`. */
-export interface MachineWithClients<Result = unknown, Query = unknown, Answer = unknown> {
-  readonly stateMachine: StateMachine<Result, Query, Answer>;
+export interface MachineWithClients<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+> {
+  readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
   readonly onClient: (host: ClientHost<Query>, connection: Connection) => ConnectionHandler;
 }
 
@@ -95,10 +100,10 @@ export interface MachineWithClients<Result = unknown, Query = unknown, Answer = 
  *
  * Throws `RAFT_INVALID_OPTION`.
  */
-export function withClients<Result, Query, Answer>(
-  stateMachine: StateMachine<Result, Query, Answer>,
+export function withClients<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+  stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query> = {},
-): MachineWithClients<Result, Query, Answer> {
+): MachineWithClients<Result, Query, Answer, Command> {
   throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
   checkOptions(options, rules);
   const {
@@ -128,9 +133,9 @@ export function withClients<Result, Query, Answer>(
   };
   const keep = (result: Result): Result => encode(result) as Result;
   const machine = withSessions(stateMachine, { ...sessions, keep }, timeline);
-  return spreadGroup<MachineWithClients<Result, Query, Answer>>("withClients", {
+  return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
-    stateMachine: machine as StateMachine<Result, Query, Answer>,
+    stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
     onClient: (host, connection) => serveClient(host, connection, server),
   });
 }

@@ -3,6 +3,9 @@
 import { describe, expect, test } from "vitest";
 import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { RaftClient, withClients } from "../../src/client/index.ts";
+import { MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { stateMachineConformance } from "../../src/testing/index.ts";
 
 type Totals = Record<string, number>;
@@ -61,4 +64,64 @@ test("machines share neither the initial state nor the answers to queries", asyn
 test("a command without a JSON form is rejected when it is created", () => {
   const error = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
   expect(() => jsonCommand(undefined)).toThrow(expect.objectContaining(error));
+});
+
+async function startCounter(check?: (command: unknown) => boolean) {
+  const clock = new ManualClock();
+  const network = new MemoryNetwork({ clock });
+  const machine = jsonState({
+    initial: { total: 0 },
+    check,
+    apply: (state, { add }: { add: number }) => (state.total += add),
+  });
+  const starting = RaftNode.start({
+    id: "n1",
+    members: [{ id: "n1", address: "n1:1" }],
+    storage: memoryStorage(),
+    transport: network.transport("n1:1"),
+    clock,
+    ...withClients(machine, { clock }),
+  });
+  const node = await clock.settle(starting);
+  await clock.settle(node.waitForLeader());
+  const link = network.clientLink("c1");
+  const client = RaftClient.connect<typeof machine>({ endpoints: ["n1:1"], link, clock });
+  const close = (): Promise<void> => clock.settle(client.close().then(() => node.stop()));
+  return { clock, node, client, close };
+}
+
+const REJECTED = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
+
+test("the command null and bytes that are not JSON are rejected, and the member continues", async () => {
+  const { clock, node, client, close } = await startCounter();
+  const calls = [
+    // @ts-expect-error The wrong type.
+    node.propose(jsonCommand(null)),
+    // @ts-expect-error The wrong type.
+    client.propose(jsonCommand(null)),
+    // @ts-expect-error Not a result of jsonCommand.
+    client.propose(Buffer.from("{")),
+  ];
+  const ends = await clock.settle(Promise.allSettled(calls));
+  expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
+  expect((await clock.settle(client.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  await close();
+});
+
+test("a command is rejected if the option check returns false or throws", async () => {
+  const { clock, node, client, close } = await startCounter(
+    (command) => typeof (command as { add: unknown }).add === "number",
+  );
+  const calls = [
+    // @ts-expect-error The wrong type of a field.
+    node.propose(jsonCommand({ add: "1" })),
+    // @ts-expect-error A misspelled field.
+    client.propose(jsonCommand({ ad: 1 })),
+    client.propose(jsonCommand(JSON.parse("null"))),
+  ];
+  const ends = await clock.settle(Promise.allSettled(calls));
+  expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
+  expect(ends[1]).toMatchObject({ reason: { message: expect.stringContaining('{"ad":1}') } });
+  expect((await clock.settle(node.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  await close();
 });
