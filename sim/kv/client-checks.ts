@@ -107,7 +107,7 @@ export class ClientChecks {
     this.#report(
       "S19",
       operation,
-      `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${String(expected?.value)} (written at ${String(expected?.index)})`,
+      `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.index)})`,
     );
   }
 
@@ -117,7 +117,7 @@ export class ClientChecks {
     const key = copy && [...store.keys, ...copy.keys()].find(differs);
     if (key === undefined) return;
     const [found, expected] = [copy?.get(key), store.at(key, index)?.value];
-    const text = `has the value ${String(found)} for ${key} at index ${index}, expected ${String(expected)}`;
+    const text = `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`;
     this.#report("S33", operation, text);
   }
 

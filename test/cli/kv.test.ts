@@ -78,6 +78,16 @@ test("kv put stores a number with --number, and text without it", async () => {
   expect(await json("get", "neither")).toMatchObject({ value: null, modifiedIndex: null });
 });
 
+test("kv put stores JSON with --data, and get and cas use the same form", async () => {
+  await kv("put", "user", '{ "name": "Ann", "key": { "$bytes": "AQ==" } }', "--data");
+  const text = '{"key":{"$bytes":"AQ=="},"name":"Ann"}';
+  expect(await kv("get", "user")).toMatchObject({ stdout: `${text}\n` });
+  expect(await json("get", "user")).toMatchObject({ value: JSON.parse(text) });
+  expect(await kv("cas", "user", "null", "--expect", text, "--data")).toMatchObject({ code: 0 });
+  expect(await kv("get", "user")).toMatchObject({ code: 0, stdout: "null\n" });
+  expect(await kv("put", "user", "{", "--data")).toMatchObject({ code: 2 });
+});
+
 test("kv cas writes only if the expectation holds, and otherwise prints the current value", async () => {
   expect(await kv("cas", "lock", "me", "--expect-absent")).toMatchObject({ code: 0 });
   const refused = await kv("cas", "lock", "you", "--expect-absent");

@@ -1,6 +1,6 @@
 /** Tests of the types of values, tables and queues. `npm run check:types` fails if a line below `@ts-expect-error` compiles. */
 
-import { expect, expectTypeOf, test } from "vitest";
+import { assertType, expect, expectTypeOf, test } from "vitest";
 import { defineQueue, MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
 import { KvClient, kvStore, saga } from "../../src/kv/index.ts";
 import type { KvValue, Plain } from "../../src/kv/index.ts";
@@ -14,10 +14,8 @@ interface Mail {
 const mail = defineQueue<Mail>("mail");
 const cron = "0 7 * * *";
 
-/** Marks calls that are only compiled. */
-function compiled(calls: (client: KvClient) => unknown): void {
-  expectTypeOf(calls).toBeFunction();
-}
+/** Calls that are only compiled. */
+type Calls = (client: KvClient) => unknown;
 
 test("only plain data is accepted as a value, and as the type of a table, a queue or a topic", () => {
   const plain = <Data extends Plain<Data>>(data?: Data): Data | undefined => data;
@@ -36,7 +34,7 @@ test("only plain data is accepted as a value, and as the type of a table, a queu
   plain(Promise.resolve(1));
   // @ts-expect-error A Date in the data of jobs.
   defineQueue<{ due?: Date }>("late");
-  compiled((client) => [
+  assertType<Calls>((client) => [
     // @ts-expect-error A Date.
     client.put("k", { at: new Date() }),
     // @ts-expect-error No value.
@@ -55,7 +53,7 @@ test("only plain data is accepted as a value, and as the type of a table, a queu
 });
 
 test("wrong data for a defined queue does not compile", () => {
-  compiled((client) => [
+  assertType<Calls>((client) => [
     // @ts-expect-error The wrong type.
     client.queue(mail).enqueue({ to: 7 }),
     // @ts-expect-error A misspelled field.
@@ -81,7 +79,7 @@ test("wrong data for a defined queue does not compile", () => {
 });
 
 test("a table has its type in each call", () => {
-  compiled(async (client) => {
+  assertType<Calls>(async (client) => {
     const table = client.table<Mail>("drafts");
     expectTypeOf((await table.get("k")).value).toEqualTypeOf<Mail | undefined>();
     expectTypeOf((await table.cache()).get("k")).toEqualTypeOf<Mail | undefined>();
@@ -98,7 +96,7 @@ test("a table has its type in each call", () => {
 
 test("a defined queue works wherever its name does, and its jobs can contain bytes", async () => {
   const network = new MemoryNetwork();
-  await using _node = await RaftNode.start({
+  await using node = await RaftNode.start({
     id: "n1",
     members: [{ id: "n1", address: "n1:1" }],
     storage: memoryStorage(),
@@ -106,20 +104,21 @@ test("a defined queue works wherever its name does, and its jobs can contain byt
     ...kvStore(),
   });
   await using client = KvClient.connect({ endpoints: ["n1:1"], link: network.clientLink("c1") });
+  await node.waitForLeader();
   const received: Mail[] = [];
-    const news = client.topic<Mail>("news");
-    await news.subscribe(mail);
-    await client.schedule("daily", { cron, queue: mail, data: { to: "all" } });
-    await client.queue(mail).enqueue({ to: "ann", attachment: Uint8Array.of(1) });
-    await client.transaction((tx) => {
-      tx.enqueue(mail, { to: "bob" });
-      tx.publish(news, { to: "cat" });
-    });
-    expect(await client.listJobs(mail)).toHaveLength(3);
-    expect(await client.listSchedules()).toMatchObject([{ queue: "mail" }]);
-    const stop = new AbortController();
-    const options = { signal: stop.signal, concurrency: 1 };
-    await client.queue(mail).work(({ data }) => received.push(data) === 3 && stop.abort(), options);
+  const news = client.topic<Mail>("news");
+  await news.subscribe(mail);
+  await client.schedule("daily", { cron, queue: mail, data: { to: "all" } });
+  await client.queue(mail).enqueue({ to: "ann", attachment: Uint8Array.of(1) });
+  await client.transaction((tx) => {
+    tx.enqueue(mail, { to: "bob" });
+    tx.publish(news, { to: "cat" });
+  });
+  expect(await client.listJobs(mail)).toHaveLength(3);
+  expect(await client.listSchedules()).toMatchObject([{ queue: "mail" }]);
+  const stop = new AbortController();
+  const options = { signal: stop.signal, concurrency: 1 };
+  await client.queue(mail).work(({ data }) => received.push(data) === 3 && stop.abort(), options);
   expect(received).toEqual([
     { to: "ann", attachment: Uint8Array.of(1) },
     { to: "bob" },

@@ -50,7 +50,7 @@ export function defineQueue<Data extends Plain<Data>>(name: string): QueueDefini
 
 /** Returns the name of a queue or a topic. The caller checks it. */
 export function nameOf(queue: Named): string {
-  return (isObject(queue) && "name" in queue ? queue.name : queue) as string;
+  return isObject(queue) && "name" in queue ? queue.name : queue;
 }
 
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */

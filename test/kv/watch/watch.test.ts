@@ -34,7 +34,9 @@ async function nextOf({ clock }: Setup, events: Events): Promise<KvEvent | undef
 /** Returns the type, the log index and the changes of an event in a short form. */
 function short(event: KvEvent | undefined): readonly unknown[] | undefined {
   const changes = event?.changes.map(({ type, key, value }) =>
-    type === "put" ? `${key}=${String(value)}` : `${type} ${key}`,
+    type === "put"
+      ? `${key}=${typeof value === "string" ? value : JSON.stringify(value)}`
+      : `${type} ${key}`,
   );
   return event && [event.type, event.index, ...(changes ?? [])];
 }
