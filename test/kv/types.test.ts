@@ -14,11 +14,12 @@ interface Mail {
 const mail = defineQueue<Mail>("mail");
 const cron = "0 7 * * *";
 
+const plain = <Data extends Plain<Data>>(data?: Data): Data | undefined => data;
+
 /** Calls that are only compiled. */
 type Calls = (client: KvClient) => unknown;
 
 test("only plain data is accepted as a value, and as the type of a table, a queue or a topic", () => {
-  const plain = <Data extends Plain<Data>>(data?: Data): Data | undefined => data;
   plain<Mail[] | null>();
   plain<KvValue>();
   plain({ tuple: [1, "a"] as const, bytes: Buffer.of(1) });

@@ -168,7 +168,8 @@ async function readAll(client: KvClient): Promise<ReadonlyMap<string, string>> {
   for (let start = ""; ;) {
     const options = { consistency: "local" } as const;
     const { entries, more } = await client.range({ start, limit: PAGE }, options);
-    for (const { key, value } of entries) state.set(key, String(value));
+    for (const { key, value } of entries)
+      state.set(key, typeof value === "string" ? value : JSON.stringify(value));
     const last = entries.at(-1);
     if (!more || last === undefined) return state;
     start = `${last.key}\0`;

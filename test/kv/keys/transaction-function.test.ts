@@ -415,7 +415,9 @@ test("500 buyers of one article at once need fewer round trips than one after an
       for (let n = 0; n < 500; n += 1) await client.transaction(buy);
     })(),
   );
-  const atOnce = await roundTripsOf(Promise.all(Array.from({ length: 500 }, () => client.transaction(buy))));
+  const atOnce = await roundTripsOf(
+    Promise.all(Array.from({ length: 500 }, () => client.transaction(buy))),
+  );
 
   expect(atOnce).toBeLessThan(0.6 * inOrder);
   expect(await valueOf(setup, "a")).toBe(0);
