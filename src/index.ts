@@ -54,3 +54,14 @@ export { defineQueue } from "./kv/protocol/new-jobs.ts";
 export type { QueueDefinition } from "./kv/protocol/new-jobs.ts";
 export type { KvValue, Plain } from "./kv/protocol/values.ts";
 export type { KvTable } from "./kv/client/table.ts";
+export { defineMachine, table } from "./kv/protocol/machines.ts";
+export type {
+  CommandContext,
+  CommandTable,
+  Machine,
+  MachineClient,
+  QueryContext,
+  QueryTable,
+  TableDefinition,
+  TableRangeOptions,
+} from "./kv/protocol/machines.ts";

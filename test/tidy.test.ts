@@ -123,9 +123,10 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
 });
 
 test.each([
-  ["machine", ["client"]],
-  ["client", ["machine"]],
-  ["protocol", ["client", "machine"]],
+  ["machine", ["client", "runner"]],
+  ["runner", ["client"]],
+  ["client", ["machine", "runner"]],
+  ["protocol", ["client", "machine", "runner"]],
 ])("kv/%s/ imports nothing from the folders %j of the store", (side, others) => {
   const wrong = sourcesIn(`src/kv/${side}`).flatMap((source) =>
     importsOf(source)
@@ -198,7 +199,8 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 }
 
 test.each([
-  ["test/core/RULES.md", "(?<!store )\\brules?"],
+  ["test/core/RULES.md", "(?<!store |embedding )\\brules?"],
+  ["test/embedding/RULES.md", "embedding rules?"],
   ["test/kv/RULES.md", "store rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {
   const known = rulesIn(list);

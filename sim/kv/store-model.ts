@@ -104,6 +104,9 @@ export class StoreModel {
         return OK;
       case "tick":
         return OK;
+      case "call":
+      case "effects":
+        throw new Error("no program calls a machine");
       case "transaction":
         return this.#transaction(command, moment);
       case "grant-lease":

@@ -7,6 +7,8 @@ import type { Storage } from "../interfaces/storage.ts";
 import type { Transport } from "../interfaces/transport.ts";
 import { kvStore } from "../kv/index.ts";
 import type { KvStoreOptions } from "../kv/index.ts";
+import { machinesIn } from "../kv/protocol/machines.ts";
+import type { Machine } from "../kv/protocol/machines.ts";
 import { queueMetrics } from "../metrics/index.ts";
 import { RaftNode } from "../node/node.ts";
 import type { MemberOptions } from "../node/options.ts";
@@ -16,7 +18,7 @@ import { assertNotHalfReplaced, storeIn } from "./data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
 
 /** Machines, or the URL or the path of a module that exports them. */
-export type Machines = string | readonly unknown[];
+export type Machines = string | readonly Machine[];
 
 export interface MemberSettings {
   /** The data folder, or a storage for the log. With a storage, the state is in memory. */
@@ -90,7 +92,7 @@ export function moduleUrl(module: string | URL): string {
 }
 
 /** Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
-async function load(machines: Machines | undefined): Promise<readonly unknown[] | undefined> {
+async function load(machines: Machines | undefined): Promise<readonly Machine[] | undefined> {
   if (typeof machines !== "string") return machines;
   const url = moduleUrl(machines);
   const exported = (await import(url).catch((cause: unknown) => {
@@ -98,7 +100,7 @@ async function load(machines: Machines | undefined): Promise<readonly unknown[] 
     const text = `cannot load the machines in ${url}: ${messageOf(cause)}${advice}`;
     throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
   })) as Readonly<Record<string, unknown>>;
-  const found = Object.values(exported);
+  const found = machinesIn(exported);
   if (found.length > 0) return found;
   const text = `${url} exports no machine: export the result of defineMachine`;
   throw new RaftError("RAFT_INVALID_OPTION", text);

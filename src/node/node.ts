@@ -38,6 +38,7 @@ import { Handover } from "./members/handover.ts";
 import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { Logger } from "../interfaces/logger.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
@@ -150,6 +151,11 @@ export class RaftNode<
   /** Name of this member. */
   get id(): string {
     return this.#settings.name;
+  }
+
+  /** The logger of this member. It leaves out frequent repetitions of a line. */
+  get logger(): Logger {
+    return this.#settings.logger;
   }
 
   /** The error that stopped the node. `undefined` while it runs, and after `stop()`. */

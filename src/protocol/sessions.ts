@@ -102,6 +102,14 @@ export function payloadIn(bytes: Uint8Array): Uint8Array | undefined {
   return bytes[0] === CODES.command ? bytes.subarray(HEADER_BYTES.command) : undefined;
 }
 
+/** Returns a numbered command with another payload. */
+export function withPayload(bytes: Uint8Array, payload: Uint8Array): Uint8Array {
+  const writer = new ByteWriter(HEADER_BYTES.command + payload.length);
+  writer.bytesOf(bytes.subarray(0, HEADER_BYTES.command));
+  writer.bytesOf(payload);
+  return writer.bytes;
+}
+
 function readSessionCommand(reader: ByteReader): SessionCommand | undefined {
   const code = reader.byte();
   if (code === CODES.plain) return { type: "plain", payload: reader.bytes() };

@@ -17,6 +17,7 @@ import type { LogIndex } from "../core/types.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { clockMethods } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
+import type { Logger } from "../interfaces/logger.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { anyFunction, checkOptions, hasMethods, integer } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
@@ -34,6 +35,7 @@ import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
+  readonly logger: Logger;
   /** Proposes a session command. The bytes are not copied, so they must not be changed afterwards. */
   submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
   /** Requests the answer to a query. */
@@ -53,6 +55,22 @@ export interface ClientHost<Query, Result = unknown, Answer = unknown> extends M
   diagnostics(): object;
 }
 
+/** A session command of a client, and the handler of its result. */
+export interface ClientCommand {
+  readonly bytes: Uint8Array;
+  readonly handler: CompletionHandler<unknown>;
+  readonly id: number;
+  /** Returns whether the connection has closed. */
+  readonly isAbandoned: () => boolean;
+}
+
+/** Takes over commands of clients. It proposes them itself, perhaps later or with another payload, and ends each one through its handler. */
+export interface Rewriter {
+  /** Must not throw, whatever the bytes are. */
+  wants(bytes: Uint8Array): boolean;
+  add(command: ClientCommand): void;
+}
+
 /** Options for `serveClient`. */
 export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> {
   readonly clock: Clock;
@@ -67,6 +85,7 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly answerToPlain: (answer: Answer) => unknown;
   /** Returns whether a command can wait for a short time, to be written together with others. By default, none can. */
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  readonly rewriter?: Rewriter | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
   /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
@@ -79,6 +98,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   toPlain: anyFunction,
   answerToPlain: anyFunction,
   canWait: anyFunction,
+  rewriter: hasMethods("wants", "add"),
   maxOutstanding: integer(1),
   timeline: hasMethods("marksAfter"),
 };
@@ -357,7 +377,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   #submit(command: Uint8Array, id: number): void {
     this.#shared.writes.onRequest();
-    this.#host.submitEncoded(command, this, id);
+    const { rewriter } = this.#options;
+    if (rewriter?.wants(command) !== true) return this.#host.submitEncoded(command, this, id);
+    rewriter.add({ bytes: command, handler: this, id, isAbandoned: () => this.#closed });
   }
 
   #cancel(id: number, ids: unknown): void {

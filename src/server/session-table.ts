@@ -25,6 +25,9 @@ export const MAX_WINDOW: number = 2 ** 20;
 /** Stands for a result that the state machine has not returned yet, or that is stored in `LargeResults`. */
 const NOT_HERE: unique symbol = Symbol("not here");
 
+/** Stands for the result of a command that had no effect. The next copy is executed. */
+const VOID: unique symbol = Symbol("void");
+
 const FORGOTTEN: Refused = Object.freeze({ type: "refused", reason: "result-forgotten" });
 
 /** The record of a command that was executed in a session. */
@@ -32,7 +35,7 @@ export interface CachedResult<Result> {
   readonly type: "applied";
   /** Log index at which the command was executed. */
   readonly index: LogIndex;
-  result: Result | typeof NOT_HERE;
+  result: Result | typeof NOT_HERE | typeof VOID;
 }
 
 /**
@@ -250,8 +253,17 @@ export function newRecord<Result>(index: LogIndex): CachedResult<Result> {
   return { type: "applied", index, result: NOT_HERE };
 }
 
+/** Takes back the record of a command that had no effect. */
+export function makeVoid(record: CachedResult<unknown>): void {
+  record.result = VOID;
+}
+
+export function isVoid(record: CachedResult<unknown>): boolean {
+  return record.result === VOID;
+}
+
 function hasResult<Result>(record: CachedResult<Result>): record is AppliedResult<Result> {
-  return record.result !== NOT_HERE;
+  return record.result !== NOT_HERE && record.result !== VOID;
 }
 
 const SESSION = 0;
@@ -284,7 +296,8 @@ function savedItemCodec<Result>(): ValueCodec<SavedItem<Result>> {
 
 function fieldsOf<Result>(session: Session<Result>): unknown[] {
   const { id, key, lastActive, lastIndex, results } = session;
-  const records = [...results.entries()].map(([sequence, record]) =>
+  const kept = [...results.entries()].filter(([, record]) => !isVoid(record));
+  const records = kept.map(([sequence, record]) =>
     hasResult(record) ? [sequence, record.index, record.result] : [sequence, record.index],
   );
   return [id, bytesOf(key), lastActive, lastIndex, results.lowest, records];

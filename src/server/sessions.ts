@@ -51,7 +51,14 @@ import {
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { isPromise } from "../util/promises.ts";
-import { MAX_WINDOW, newRecord, savedSessionsIn, SessionTable } from "./session-table.ts";
+import {
+  isVoid,
+  makeVoid,
+  MAX_WINDOW,
+  newRecord,
+  savedSessionsIn,
+  SessionTable,
+} from "./session-table.ts";
 import type { CachedResult, SavedItem, Session } from "./session-table.ts";
 import { savedMarksIn, Timeline } from "./timeline.ts";
 import type { SavedMarks } from "./timeline.ts";
@@ -76,6 +83,8 @@ export interface SessionOptions<Result> {
   readonly maxResultsPerSession?: number | undefined;
   /** Converts a result that the state machine has just returned to the plain data that is kept. By default it is kept as it is. */
   readonly keep?: ((result: Result) => Result) | undefined;
+  /** Returns whether a result says that the command had no effect, and may be sent again with the same number. By default, none does. */
+  readonly isProvisional?: ((result: Result) => boolean) | undefined;
   /**
    * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
    * on disk.
@@ -89,7 +98,7 @@ const defaults = {
   maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
 };
 
-/** The rules of all options except `keep` and `tables`. */
+/** The rules of all options except `keep`, `isProvisional` and `tables`. */
 export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResultsPerSession"> = {
   sessionTimeoutMs: integer(1),
   // Far below the maximum size of a `Map`. Exceeding that size would throw an exception on every member.
@@ -119,6 +128,8 @@ export function withSessions<Result, Query, Answer>(
 /** A plain command has the result of the state machine. All others have a `SessionResult`. */
 export type LoggedResult<Result> = Result | SessionResult<Result>;
 
+type Results<Result> = readonly LoggedResult<Result>[];
+
 /** The result of a command, as far as it is known before the batch is executed. */
 type Admitted<Result> =
   | SessionOpened
@@ -140,6 +151,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly #machine: StateMachine<Result, Query, Answer>;
   readonly #limits: typeof defaults;
   readonly #keep: (result: Result) => Result;
+  readonly #isProvisional: (result: Result) => boolean;
   /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
   #tables: Tables;
   readonly #isShared: boolean;
@@ -157,6 +169,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     checkOptions(options, {
       ...sessionRules,
       keep: anyFunction,
+      isProvisional: anyFunction,
       tables: hasMethods("table", "snapshot", "restore"),
     });
     if (machine.durable !== undefined && options.tables === undefined)
@@ -168,6 +181,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#machine = machine;
     this.#limits = withDefaults(options, defaults);
     this.#keep = options.keep ?? ((result) => result);
+    this.#isProvisional = options.isProvisional ?? (() => false);
     this.#isShared = options.tables !== undefined;
     this.#tables = options.tables ?? memoryTables();
     this.#saved = savedSessionsIn(this.#tables);
@@ -190,21 +204,37 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     };
   }
 
-  /**
-   * Passes all new commands to the state machine as a single batch. Then stores their results and answers the copies,
-   * both in log order, because a copy can be in the same batch as the command that was executed.
-   */
-  apply(
-    commands: readonly AppliedCommand[],
-  ): readonly LoggedResult<Result>[] | Promise<readonly LoggedResult<Result>[]> {
+  apply(commands: readonly AppliedCommand[]): Results<Result> | Promise<Results<Result>> {
     this.#timeline.onCommands(commands, this.#marks);
-    const fresh: AppliedCommand[] = [];
-    const admitted = commands.map((command) => this.#admit(command, fresh));
-    if (fresh.length === 0) return this.#answer(admitted, fresh, []);
+    const answers: LoggedResult<Result>[] = [];
+    const applyRest = (): Results<Result> | Promise<Results<Result>> => {
+      while (answers.length < commands.length) {
+        const running = this.#applyBatch(commands, answers);
+        if (running !== undefined) return running.then(applyRest);
+      }
+      return answers;
+    };
+    return applyRest();
+  }
 
-    const results = this.#machine.apply(fresh);
-    if (!isPromise(results)) return this.#answer(admitted, fresh, results);
-    return Promise.resolve(results).then((settled) => this.#answer(admitted, fresh, settled));
+  /**
+   * Passes the new commands after those with `answers` to the state machine as a single batch, and adds the answers. The batch ends before a
+   * copy of one of its commands, because the result of that command decides whether the copy is executed.
+   */
+  #applyBatch(
+    commands: readonly AppliedCommand[],
+    answers: LoggedResult<Result>[],
+  ): Promise<void> | undefined {
+    const fresh: AppliedCommand[] = [];
+    const admitted: Admitted<Result>[] = [];
+    for (let at = answers.length; at < commands.length; at += 1) {
+      const outcome = this.#admit(commands[at] as AppliedCommand, fresh);
+      if (outcome === undefined) break;
+      admitted.push(outcome);
+    }
+    const results = fresh.length === 0 ? [] : this.#machine.apply(fresh);
+    if (!isPromise(results)) return void this.#answer(admitted, fresh, results, answers);
+    return Promise.resolve(results).then((all) => this.#answer(admitted, fresh, all, answers));
   }
 
   /** Encodes a command without a session. */
@@ -263,36 +293,35 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#timeline.load(this.#marks);
   }
 
-  /** Returns the result of each command. `results` are those of the `fresh` commands, in the same order. */
+  /** Adds the result of each command to `answers`. `results` are those of the `fresh` commands, in the same order. */
   #answer(
     admitted: readonly Admitted<Result>[],
     fresh: readonly AppliedCommand[],
     results: readonly Result[],
-  ): readonly LoggedResult<Result>[] {
+    answers: LoggedResult<Result>[],
+  ): void {
     if (results.length !== fresh.length) {
       const text = `the state machine returned ${results.length} results for ${fresh.length} commands`;
       throw new RangeError(text);
     }
     let next = 0;
-    const answers = admitted.map((outcome) => {
-      switch (outcome.type) {
-        case "plain":
-          return results[next++] as Result;
-        case "applied": {
-          const isCopy = outcome.index !== fresh[next]?.index;
-          if (isCopy) return this.#table.answerOf(outcome);
-          return this.#table.fill(outcome, this.#keep(results[next++] as Result));
-        }
-        default:
-          return outcome;
-      }
-    });
+    for (const outcome of admitted) {
+      if (outcome.type === "plain") answers.push(results[next++] as Result);
+      else if (outcome.type !== "applied") answers.push(outcome);
+      else if (outcome.index !== fresh[next]?.index) answers.push(this.#table.answerOf(outcome));
+      else answers.push(this.#record(outcome, results[next++] as Result));
+    }
     this.#table.endBatch();
-    return answers;
   }
 
-  /** Decides what happens to a command. Adds it to `fresh` if the state machine must execute it. */
-  #admit(command: AppliedCommand, fresh: AppliedCommand[]): Admitted<Result> {
+  #record(record: CachedResult<Result>, result: Result): SessionResult<Result> {
+    if (!this.#isProvisional(result)) return this.#table.fill(record, this.#keep(result));
+    makeVoid(record);
+    return { type: "applied", index: record.index, result: this.#keep(result) };
+  }
+
+  /** Decides what happens to a command. Adds it to `fresh` if the state machine must execute it. Returns `undefined` for a copy of a command in `fresh`. */
+  #admit(command: AppliedCommand, fresh: AppliedCommand[]): Admitted<Result> | undefined {
     this.#table.removeIdleSince(command.time - this.#limits.sessionTimeoutMs);
     const decoded = decodeSessionCommand(command.payload);
     if (decoded === undefined) return INVALID;
@@ -324,7 +353,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     decoded: NumberedCommand,
     command: AppliedCommand,
     fresh: AppliedCommand[],
-  ): Refused | CachedResult<Result> {
+  ): Refused | CachedResult<Result> | undefined {
     const { sequence, lowestOutstanding, payload } = decoded;
     const found = this.#find(decoded);
     if (found === undefined) return EXPIRED;
@@ -332,7 +361,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     const session = this.#table.touch(found, command);
     this.#table.forgetBelow(session, lowestOutstanding);
     const first = session.results.get(sequence);
-    if (first !== undefined) return first;
+    if (first !== undefined && first.index >= (fresh[0]?.index ?? Infinity)) return undefined;
+    if (first !== undefined && !isVoid(first)) return first;
     if (sequence < session.results.lowest) return FORGOTTEN;
     // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest
     // number is always accepted.

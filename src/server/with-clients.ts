@@ -18,13 +18,13 @@ import {
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { serveClient } from "./server.ts";
-import type { ClientHost } from "./server.ts";
+import type { ClientHost, ClientServerOptions } from "./server.ts";
 import { sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 
 /** Options of every member that serves clients. The session options must be the same on every member; see `SessionOptions`. */
-export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
+export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep" | "isProvisional"> {
   /** Used to send the responses of one turn together. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /** Maximum number of unanswered requests per client connection. Default 1024. */
@@ -106,6 +106,23 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 ): MachineWithClients<Result, Query, Answer, Command> {
   throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
   checkOptions(options, rules);
+  return withHooks(stateMachine, options, {});
+}
+
+/** The hooks with which the leader of the store replaces the call of a machine by its effects. */
+interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional"> {
+  /** Called once for a node, when its first client connects. */
+  readonly serverOf?: (
+    host: ClientHost<Query>,
+  ) => Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter">;
+}
+
+/** Like `withClients`, for valid options. */
+export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
+  stateMachine: StateMachine<Result, Query, Answer, Command>,
+  options: WithClientsOptions<Query>,
+  { isProvisional, serverOf }: Hooks<Result, Query>,
+): MachineWithClients<Result, Query, Answer, Command> {
   const {
     clock = systemClock,
     maxOutstanding,
@@ -132,10 +149,16 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
       }),
   };
   const keep = (result: Result): Result => encode(result) as Result;
-  const machine = withSessions(stateMachine, { ...sessions, keep }, timeline);
+  const machine = withSessions(stateMachine, { ...sessions, keep, isProvisional }, timeline);
+  const servers = new WeakMap<object, typeof server>();
+  const serverFor = (host: ClientHost<Query>): typeof server => {
+    const found = servers.get(host) ?? { ...server, ...serverOf?.(host) };
+    servers.set(host, found);
+    return found;
+  };
   return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
-    onClient: (host, connection) => serveClient(host, connection, server),
+    onClient: (host, connection) => serveClient(host, connection, serverFor(host)),
   });
 }

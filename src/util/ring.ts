@@ -42,14 +42,15 @@ export class Ring<Value> {
   }
 
   /**
-   * Sets the value of a number that has none yet. The number must be at least `lowest`. The memory depends on its
+   * Sets or replaces the value of a number. The number must be at least `lowest`. The memory depends on its
    * distance from there.
    */
   set(number: number, value: Value): void {
     if (number - this.#lowest >= this.#slots.length) this.#grow(number - this.#lowest + 1);
-    this.#slots[number % this.#slots.length] = value;
+    const at = number % this.#slots.length;
+    if (this.#slots[at] === undefined) this.#size += 1;
+    this.#slots[at] = value;
     this.#end = Math.max(this.#end, number + 1);
-    this.#size += 1;
   }
 
   /** Removes a value. If its number is the lowest one, forgets all numbers below the next value. */

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
 import { RaftClient } from "../../src/client/client.ts";
+import { silentLogger } from "../../src/interfaces/logger.ts";
 import type { ClientHost } from "../../src/server/server.ts";
 import type { RemoteStatus } from "../../src/protocol/status.ts";
 import type { MemberStatus } from "../../src/interfaces/members.ts";
@@ -104,6 +105,7 @@ async function answering(
     ...status,
   };
   const host: ClientHost<KvQuery> = {
+    logger: silentLogger,
     submitEncoded: () => undefined,
     submitRead: () => undefined,
     submitBarrier: () => undefined,

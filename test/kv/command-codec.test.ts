@@ -169,6 +169,23 @@ const EXAMPLES: {
   "delete-schedule": [
     [{ type: "delete-schedule", name: "s" }, "00 92 af64656c6574652d7363686564756c65 a173"],
   ],
+  call: [
+    [
+      { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },
+      "04 95 a463616c6c a16d a16e 9201d40000 a169",
+    ],
+  ],
+  effects: [
+    [
+      {
+        type: "effects",
+        reads: [{ key: "k", value: 1 }],
+        operations: [],
+        outcome: { type: "returned", value: 2 },
+      },
+      "00 94 a765666665637473 9193a16b01d40000 90 92a872657475726e656402",
+    ],
+  ],
   clock: [
     [
       { type: "clock", time: 1, steps: [{ name: "s", revision: 2, occurrence: 3, next: 4 }] },

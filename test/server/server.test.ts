@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { silentLogger } from "../../src/interfaces/logger.ts";
 import { RaftError } from "../../src/errors.ts";
 import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
@@ -53,6 +54,7 @@ class World {
 
   constructor(options: Partial<ClientServerOptions<unknown>> = {}) {
     this.host = {
+      logger: silentLogger,
       submitEncoded: (command, handler, requestId) =>
         void this.submitted.push({ command, handler, requestId }),
       submitRead: (query, handler) => {

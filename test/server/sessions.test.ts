@@ -227,7 +227,7 @@ describe("copies of a command", () => {
     );
   });
 
-  test("a batch is executed as a single batch, and a copy in it gets the result of the original", async () => {
+  test("a batch ends before a copy of one of its commands, which gets the result of the original", async () => {
     const log = new Log();
     const session = await log.open();
     const plain = encodeSessionCommand({ type: "plain", payload: Uint8Array.of(9) });
@@ -248,8 +248,8 @@ describe("copies of a command", () => {
       4,
     ]);
     const indexes = log.counter.batches.map((batch) => batch.map(({ index }) => index));
-    expect(indexes).toEqual([[2, 3, 4, 6]]);
-    expect(log.counter.batches[0]?.map(({ payload }) => payload[0])).toEqual([2, 1, 9, 9]);
+    expect(indexes).toEqual([[2, 3, 4], [6]]);
+    expect(log.counter.batches.flat().map(({ payload }) => payload[0])).toEqual([2, 1, 9, 9]);
   });
 
   test("withSessions waits for the results of an asynchronous state machine", async () => {

@@ -17,6 +17,7 @@ import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain } from "../protocol/values.ts";
+import type { Machine, MachineClient } from "../protocol/machines.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { storeCalls } from "./calls.ts";
@@ -65,6 +66,7 @@ import type {
 } from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
+import { machineClient } from "./machines.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
 import { KvTable } from "./table.ts";
@@ -270,6 +272,25 @@ export class KvClient implements AsyncDisposable {
     }
     const command = transactionCommand(transaction, this.#ids);
     return transactionFrom(await this.#store.call(command, options));
+  }
+
+  /**
+   * Returns the commands and queries of a machine as methods. `options` apply to each call, `consistency` only to queries. Throws
+   * `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await client.use(seats).reserve("A1", "ann");
+   * ```
+   *
+   * If a command or a query throws, the call rejects with an error that has its `name`, `message` and plain fields, and the `outcome`
+   * `"rejected"`. Its `code` is `RAFT_COMMAND_FAILED` unless it has its own. Otherwise calls reject like writes and reads, and with
+   * `RAFT_INVALID_COMMAND` if the leader does not know them.
+   */
+  use<Definition extends Machine>(
+    machine: Definition,
+    options: ReadCallOptions = {},
+  ): MachineClient<Definition> {
+    return machineClient(this.#store, this.#ids, machine, options);
   }
 
   /**

@@ -20,6 +20,8 @@ import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
+import { Views } from "./views.ts";
+import type { View } from "./views.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
@@ -27,11 +29,13 @@ const PERMANENT = {};
 export class Keys {
   readonly #table: Table<VersionedValue>;
   readonly #expiries: Expiries;
+  readonly #views: Views;
   readonly #changes = new LastChanges();
 
   constructor(tables: UndoableTables, deadlines: Deadlines, leases: Leases) {
     tables.onUndo(() => this.load());
     this.#table = tables.table("keys", versionedValueCodec);
+    this.#views = new Views(this.#table);
     this.#expiries = new Expiries(tables, deadlines, leases);
   }
 
@@ -48,6 +52,16 @@ export class Keys {
 
   get(key: string): VersionedValue | undefined {
     return this.#table.get(key);
+  }
+
+  /** Returns the keys of a machine as they are now. The caller must close the view. */
+  view(machine: string): View {
+    return this.#views.open(machine);
+  }
+
+  /** Must be called before the tables are restored. */
+  onRestoring(): void {
+    this.#views.outdate();
   }
 
   async range({ start, end, limit, reverse }: RangeQuery): Promise<KvRangeAnswer> {
@@ -82,6 +96,7 @@ export class Keys {
       if (replaced !== "ok") return replaced === "lost" ? LOST : OVERLOADED;
     }
     const { index } = moment;
+    this.#views.keep(key);
     if (change.value !== undefined) {
       this.#table.set(key, { value: change.value, index });
       this.#changes.add({ type: "put", key, value: change.value, index });
@@ -96,6 +111,7 @@ export class Keys {
   /** Deletes a key that is due or whose lease has ended. */
   expire(key: string, moment: Moment): void {
     this.#expiries.replace(key, PERMANENT, moment);
+    this.#views.keep(key);
     this.#table.delete(key);
     this.#changes.add({ type: "expire", key, value: undefined, index: moment.index });
   }

@@ -24,6 +24,7 @@ import type { CommandType, KvCommand, KvResult, ResultOf } from "../protocol/com
 import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
+import { AGAIN } from "../protocol/machine-calls.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
 import { INVALID, LOST, OK } from "../protocol/results.ts";
 import type { KvOperationResult } from "../protocol/results.ts";
@@ -36,7 +37,7 @@ import { Keys } from "./keys.ts";
 import { Leases } from "./leases.ts";
 import { Locks } from "./locks.ts";
 import type { Handlers, Moment } from "./moment.ts";
-import { executeForJob, executeTransaction } from "./transactions.ts";
+import { executeEffects, executeForJob, executeTransaction } from "./transactions.ts";
 import { UndoableTables } from "./undoable-tables.ts";
 import { Watches } from "./watch/watches.ts";
 
@@ -45,6 +46,16 @@ const MAX_IDLE_MS = 60_000;
 
 /** Number of things that expire before the event loop handles other events. */
 const EXPIRED_PER_TURN = 500;
+
+const NOTHING: MachineAnswer = { type: "get", found: undefined };
+
+/** Lets the runner of machines read the keys. Clients cannot send this query. */
+export interface VisitQuery {
+  readonly type: "visit";
+  readonly visit: (keys: Keys) => Promise<MachineAnswer | Wait> | void;
+}
+
+export type StoreQuery = Exclude<MachineQuery, { readonly type: "call" }> | VisitQuery;
 
 interface MachineOptions {
   /** The highest format version that this build supports. */
@@ -56,7 +67,7 @@ interface MachineOptions {
  * The state machine of the key-value store. Commands are encoded by `encodeCommand`. The caller must not modify the values in
  * results and answers, because they belong to the store.
  */
-export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAnswer> {
+export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnswer> {
   readonly name: string = STORE_NAME;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number;
@@ -145,13 +156,15 @@ export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAn
     return command === undefined ? "refuse" : adviceFor(command);
   }
 
-  query(query: MachineQuery, index?: LogIndex): MachineAnswer | Wait | Promise<MachineAnswer> {
+  query(query: StoreQuery, index?: LogIndex): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
     if (index !== undefined) this.#watches.onApplied(index);
     switch (query.type) {
       case "get":
         return { type: "get", found: this.#keys.get(query.key) };
       case "range":
         return this.#keys.range(query);
+      case "visit":
+        return query.visit(this.#keys) ?? NOTHING;
       case "locks":
         return this.#listLocks(query);
       case "request":
@@ -174,6 +187,7 @@ export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAn
    * `RAFT_CORRUPT` and leaves the state unchanged.
    */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    this.#keys.onRestoring();
     await this.#tables.restore(chunks);
     await this.#load();
     this.#watches.onRestored();
@@ -250,6 +264,8 @@ export class KvMachine implements StateMachine<KvResult, MachineQuery, MachineAn
       increment: operate,
       "compare-and-set": operate,
       transaction: (command, moment) => executeTransaction(command, moment, state),
+      call: () => AGAIN,
+      effects: (command, moment) => executeEffects(command, moment, state),
       "grant-lease": (command, moment) => {
         this.#leases.grant(command, moment);
         return OK;

@@ -1,8 +1,12 @@
 /** Executes transactions. */
 
+import { detached } from "../../codec/msgpack.ts";
 import { format } from "../../util/check-options.ts";
+import type { KvCommand } from "../protocol/commands.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import type { Condition } from "../protocol/keys.ts";
+import { AGAIN, isCurrent } from "../protocol/machine-calls.ts";
+import type { CallResult } from "../protocol/machine-calls.ts";
 import { meets } from "../protocol/new-value.ts";
 import { hasSucceeded, TOO_LARGE } from "../protocol/results.ts";
 import type { KvConflict, KvTransactionResult, OperationResult } from "../protocol/results.ts";
@@ -44,6 +48,21 @@ export function executeTransaction(
   return conflict === undefined
     ? { status: "committed", results }
     : { status: "conflict", ...conflict, results };
+}
+
+/** Executes the effects of a command of a machine. Its result or its error counts only if its reads are current, too. */
+export function executeEffects(
+  { reads, operations, outcome }: KvCommand<"effects">,
+  moment: Moment,
+  state: TransactionState,
+): CallResult {
+  if (!reads.every((read) => isCurrent(read, state.keys.get(read.key)?.value))) return AGAIN;
+  const { results, cause } = executeAll(operations, moment, state);
+  const refused = cause && operations[results.length];
+  if (cause === undefined || refused === undefined)
+    return { status: "ended", outcome: detached(outcome) };
+  const reason = refusalOf(refused, cause.status).replace("tx.", "");
+  return { status: "aborted", isFull: cause.status === "full", reason };
 }
 
 /** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */

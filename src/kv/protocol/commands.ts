@@ -25,6 +25,7 @@ import { jobCommands, writesOf } from "./jobs.ts";
 import { keyOperations } from "./keys.ts";
 import { leaseCommands } from "./leases.ts";
 import { lockCommands } from "./locks.ts";
+import { machineCommands } from "./machine-calls.ts";
 import type { Bare, OperationResult } from "./results.ts";
 import { scheduleCommands } from "./schedules.ts";
 import { transactionCommands } from "./transactions.ts";
@@ -51,6 +52,7 @@ export const commands = {
   ...jobOperations,
   ...jobCommands,
   ...scheduleCommands,
+  ...machineCommands,
 };
 
 export type CommandType = keyof typeof commands;
@@ -69,6 +71,7 @@ const USUAL = 0;
 const CAN_WAIT = 1;
 const TEXT_PUT = 2;
 const BYTES_PUT = 3;
+const CALL = 4;
 
 const commandRule = commandIn(commands);
 
@@ -80,7 +83,7 @@ export function encodeCommand(given: KvCommand): Uint8Array {
     return encodePut(given.key, given.value);
   const packed = encode(pack(commandRule, given));
   const writer = new ByteWriter(1 + packed.length);
-  writer.byte(declarationOf(commands, given).canWait === true ? CAN_WAIT : USUAL);
+  writer.byte(kindOf(given));
   writer.bytesOf(packed);
   return writer.bytes;
 }
@@ -93,9 +96,10 @@ export function decodeCommand(bytes: Uint8Array, version: number): KvCommand | u
   const [kind] = bytes;
   try {
     if (kind === TEXT_PUT || kind === BYTES_PUT) return decodePut(new ByteReader(bytes));
-    if (kind !== USUAL && kind !== CAN_WAIT) return undefined;
+    if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) return undefined;
     const found = unpack(commandRule, decode(bytes.subarray(1))) as KvCommand;
-    const isValid = commandRule("the command", found).length === 0;
+    const isValid =
+      commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
     return isValid && versionIn(commands, found) <= version ? found : undefined;
   } catch {
     return undefined;
@@ -107,6 +111,11 @@ export function canWait(bytes: Uint8Array): boolean {
   return bytes[0] === CAN_WAIT;
 }
 
+/** Returns whether an encoded command is the call of a machine. */
+export function isCall(bytes: Uint8Array | undefined): bytes is Uint8Array {
+  return bytes?.[0] === CALL;
+}
+
 /** Says whether a command goes on while a disk is full. */
 export function adviceFor(given: KvCommand): FullDiskAdvice {
   return adviceIn(commands, given);
@@ -115,6 +124,7 @@ export function adviceFor(given: KvCommand): FullDiskAdvice {
 /** Returns the operations within a command. */
 function operationsIn(given: KvCommand): readonly TransactionOperation[] {
   if (given.type === "transaction") return [...given.then, ...given.else];
+  if (given.type === "effects") return given.operations;
   return given.type === "finish" ? writesOf(given.ends) : NO_OPERATIONS;
 }
 
@@ -125,6 +135,11 @@ export function versionIn(table: Declarations, given: KvCommand): number {
   let { since = 1 } = declarationOf(table, given);
   for (const operation of operationsIn(given)) since = Math.max(since, versionIn(table, operation));
   return since;
+}
+
+function kindOf(given: KvCommand): number {
+  if (given.type === "call") return CALL;
+  return declarationOf(commands, given).canWait === true ? CAN_WAIT : USUAL;
 }
 
 function hasOptions({ previous, ttlMs, lease }: KvCommand<"put">): boolean {

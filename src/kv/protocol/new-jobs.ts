@@ -149,12 +149,12 @@ export function jsonFrom(name: string, value: unknown): string {
   );
 }
 
-/** Calls a function that converts data. Throws its errors as `RAFT_INVALID_COMMAND`. */
-export function orInvalid<Value>(convert: () => Value): Value {
+/** Calls a function that converts data. Throws its errors as `RAFT_INVALID_COMMAND`, with `place` before the message. */
+export function orInvalid<Value>(convert: () => Value, place: string = ""): Value {
   try {
     return convert();
   } catch (error) {
-    throw rejection("RAFT_INVALID_COMMAND", messageOf(error));
+    throw rejection("RAFT_INVALID_COMMAND", place + messageOf(error));
   }
 }
 

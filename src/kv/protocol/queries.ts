@@ -10,16 +10,24 @@ import type { AnswerOfJobs } from "./jobs.ts";
 import { keyQueries } from "./keys.ts";
 import { lockQueries } from "./locks.ts";
 import type { AnswerOfLocks } from "./locks.ts";
+import { machineQueries } from "./machine-calls.ts";
+import type { CallAnswer } from "./machine-calls.ts";
 import type { KvAnswer } from "./results.ts";
 
-const queries = { ...keyQueries, ...lockQueries, ...jobQueries, ...changeQueries };
+const queries = {
+  ...keyQueries,
+  ...lockQueries,
+  ...jobQueries,
+  ...changeQueries,
+  ...machineQueries,
+};
 const queryRule = variants(queries);
 
 /** A query, including those that only clients use. */
 export type MachineQuery = Variant<typeof queries>;
 
 /** An answer. It has the `type` of its query. */
-export type MachineAnswer = KvAnswer | AnswerOfLocks | AnswerOfJobs | ChangesAnswer;
+export type MachineAnswer = KvAnswer | AnswerOfLocks | AnswerOfJobs | ChangesAnswer | CallAnswer;
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;

@@ -17,7 +17,8 @@ const operations = { ...keyOperations, ...jobOperations };
 /** An operation that can be a part of a transaction. */
 export type TransactionOperation = CommandIn<typeof operations>;
 
-export const operationList = arrayOf(commandIn(operations), MAX_TRANSACTION_ITEMS);
+export const operationRule = commandIn(operations);
+export const operationList = arrayOf(operationRule, MAX_TRANSACTION_ITEMS);
 
 const branches = {
   when: arrayOf(fields(condition), MAX_TRANSACTION_ITEMS),

@@ -129,6 +129,11 @@ export function isWellFormed(value: unknown): value is string {
   return typeof value === "string" && value.isWellFormed();
 }
 
+/** Returns a text that is greater than every key with this prefix, and less than all later keys. */
+export function endOfPrefix(prefix: string): string {
+  return prefix.padEnd(MAX_KEY_LENGTH + 1, "\uffff");
+}
+
 export function isKey(value: unknown): value is string {
   return isWellFormed(value) && value !== "" && value.length <= MAX_KEY_LENGTH;
 }

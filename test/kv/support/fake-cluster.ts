@@ -6,6 +6,7 @@
 import { UNNAMED } from "../../../src/interfaces/state-machine.ts";
 import type { ClientHost } from "../../../src/server/server.ts";
 import type { RemoteStatus } from "../../../src/protocol/status.ts";
+import { silentLogger } from "../../../src/interfaces/logger.ts";
 import { RaftError, rejection } from "../../../src/errors.ts";
 import type { CompletionHandler } from "../../../src/interfaces/results.ts";
 import type {
@@ -180,6 +181,7 @@ export class FakeCluster implements ClientLink {
   #host(node: string, disconnect: () => void): ClientHost<KvQuery> {
     let hangs = false;
     return {
+      logger: silentLogger,
       submitEncoded: (command, handler, requestId) => {
         if (this.leader !== node) return handler.failed(requestId, this.#notLeader(node));
         const fate = this.script.shift() ?? "apply";

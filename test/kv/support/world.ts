@@ -3,6 +3,7 @@
 import { KvClient } from "../../../src/kv/client/client.ts";
 import type { KvClientOptions } from "../../../src/kv/client/client.ts";
 import { kvStore } from "../../../src/kv/store.ts";
+import type { KvStoreOptions } from "../../../src/kv/store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
@@ -15,10 +16,13 @@ export class World {
     this.cluster = cluster;
   }
 
-  static async start(options: Pick<ClusterOptions, "storage" | "diskMs"> = {}): Promise<World> {
+  static async start(
+    options: Pick<ClusterOptions, "storage" | "diskMs"> = {},
+    store: (id: string) => KvStoreOptions = () => ({}),
+  ): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
       ...options,
-      node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
+      node: (id) => kvStore({ ...store(id), clock: cluster.clock }) as unknown as JournalOptions,
     });
     for (const id of cluster.ids) await cluster.boot(id);
     await cluster.leader();

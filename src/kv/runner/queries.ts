@@ -1,0 +1,149 @@
+/** Runs the queries of machines, on any member. Each one reads a view of the keys, so it sees one log index while later commands are applied. */
+
+import { rejection } from "../../errors.ts";
+import { Wait } from "../../interfaces/waiting.ts";
+import { checkOptions } from "../../util/check-options.ts";
+import { isPromise } from "../../util/promises.ts";
+import type { VisitQuery } from "../machine/machine.ts";
+import type { View } from "../machine/views.ts";
+import { rangeQuery } from "../protocol/keys.ts";
+import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
+import { prefixOfTable } from "../protocol/machines.ts";
+import type { Machine, QueryTable, TableRangeOptions } from "../protocol/machines.ts";
+import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../protocol/values.ts";
+import type { Runner } from "./context.ts";
+import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
+import type { Target } from "./outcomes.ts";
+import { keyIn } from "./run.ts";
+import type { Task } from "./time-limit.ts";
+
+/** Maximum duration of an `async` query in milliseconds. */
+const MAX_QUERY_MS = 5000;
+
+interface Query extends Task {
+  readonly machine: Machine;
+  readonly target: Target;
+  readonly view: View;
+  readonly end: (outcome: CallOutcome) => void;
+  hasEnded: boolean;
+}
+
+export class QueryRunner {
+  readonly #runner: Runner;
+  readonly #waiting: Query[] = [];
+
+  constructor(runner: Runner) {
+    this.#runner = runner;
+  }
+
+  /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
+  queryFor(target: Target): VisitQuery {
+    const machine = this.#runner.machines.get(target.machine);
+    if (isKnown(machine, "queries", target))
+      return {
+        type: "visit",
+        visit: (keys) => this.#ask(machine, target, keys.view(machine.name)),
+      };
+    const { id, role, leaderHint: leader } = this.#runner.host.status();
+    if (role === "leader") throw unknownError(target, machine !== undefined, id);
+    const text = `this member does not know ${target.machine}.${target.name}`;
+    throw rejection("RAFT_NOT_LEADER", text, { leader });
+  }
+
+  async #ask(machine: Machine, target: Target, view: View): Promise<CallAnswer | Wait> {
+    const label = `${target.machine}.${target.name}`;
+    const outcome = await new Promise<CallOutcome>((resolve) => {
+      const end = (value: CallOutcome): void => {
+        query.hasEnded = true;
+        resolve(value);
+      };
+      const query = { machine, target, view, label, end, wasSlow: false, hasEnded: false };
+      if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#turn());
+    });
+    view.close();
+    if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
+    if (!view.isOutdated) return { type: "call", outcome };
+    // The node repeats the query.
+    const wait = new Wait(() => undefined);
+    wait.wake();
+    return wait;
+  }
+
+  #turn(): void {
+    const { clock, host, timeLimit } = this.#runner;
+    const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
+    const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
+    const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
+    if (this.#waiting.length > 0) clock.defer(() => this.#turn());
+    for (const [at, { label, end }] of started.entries()) {
+      const result = results[at] ?? thrown(timeLimit.error(label));
+      if (!isPromise(result)) {
+        end(result);
+        continue;
+      }
+      const timer = clock.setTimer(MAX_QUERY_MS, () =>
+        end(thrown(rejection("RAFT_QUERY_FAILED", `${label} took more than ${MAX_QUERY_MS} ms`))),
+      );
+      void result.then(end).then(() => timer.cancel());
+    }
+  }
+
+  #run(query: Query): CallOutcome | Promise<CallOutcome> {
+    const { machine, target, label } = query;
+    const failed = (error: unknown): CallOutcome => {
+      const bug = bugIn(label, error);
+      if (bug !== undefined) this.#runner.clock.soon(() => this.#runner.host.logger.warn(bug));
+      return thrown(error);
+    };
+    const context: Record<string, unknown> = {};
+    for (const name of Object.keys(machine.tables))
+      context[name] = this.#tableOf(prefixOfTable(machine, name), query);
+    try {
+      const result = invoke(machine.queries, target, context);
+      if (!isPromise(result)) return returned(label, result);
+      return Promise.resolve(result)
+        .then((value) => returned(label, value))
+        .catch(failed);
+    } catch (error) {
+      return failed(error);
+    }
+  }
+
+  #tableOf(prefix: string, query: Query): QueryTable<unknown> {
+    const { clock, timeLimit } = this.#runner;
+    const deadline = clock.now() + MAX_QUERY_MS;
+    const view = (): View => {
+      timeLimit.check();
+      // No timer would end a loop that only awaits reads from memory.
+      if (!query.hasEnded && clock.now() <= deadline) return query.view;
+      throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended, or took too long`);
+    };
+    return {
+      get: (key) => {
+        const found = view().get(keyIn(prefix, key));
+        return found === undefined ? undefined : fromStored(found);
+      },
+      has: (key) => view().get(keyIn(prefix, key)) !== undefined,
+      range: async (options = {}) => {
+        const entries = await view().range(rangeIn(prefix, options));
+        // The member must get a turn between the ranges of a query.
+        await new Promise<void>((resolve) => clock.defer(resolve));
+        return entries.map(([key, value]) => ({
+          key: key.slice(prefix.length),
+          value: fromStored(value),
+        }));
+      },
+    };
+  }
+}
+
+/** Converts the range of a table to one of the store. Throws `RAFT_INVALID_COMMAND` or `RAFT_INVALID_OPTION`. */
+function rangeIn(table: string, options: TableRangeOptions): ReturnType<typeof rangeQuery> {
+  const { prefix = "", ...others } = options;
+  checkOptions({ prefix }, { prefix: textUpTo(MAX_KEY_LENGTH) });
+  const range = rangeQuery(others);
+  const [first, last] = [table + prefix, endOfPrefix(table + prefix)];
+  const start = table + (range.start ?? "");
+  const end = range.end === undefined ? last : table + range.end;
+  return { ...range, start: start > first ? start : first, end: end < last ? end : last };
+}
