@@ -175,6 +175,38 @@ describe("KvMachine with sessions", () => {
       expect(run()).resolves.toBeUndefined());
 });
 
+describe("provisional results", () => {
+  const options = { isProvisional: (count: number) => count % 3 === 1 };
+
+  test("a command with a provisional result is executed again, also after a restart", async () => {
+    const log = new Log(options);
+    const id = await log.open();
+    await log.apply(numbered(id, 1));
+
+    await log.restart();
+
+    expect(await log.apply(numbered(id, 1))).toMatchObject({ index: 3, result: 2 });
+    expect(await log.apply(numbered(id, 1))).toMatchObject({ index: 3, result: 2 });
+  });
+
+  test("the results do not depend on how the commands are divided into batches", async () => {
+    const commands = fc.array(fc.tuple(fc.integer({ min: 1, max: 5 }), fc.boolean()));
+    await fc.assert(
+      fc.asyncProperty(commands, async (all) => {
+        const [single, batched] = [new Log(options), new Log(options)];
+        const [id] = await Promise.all([single.open(), batched.open()]);
+        const payloads = all.map(([sequence, isLowest]) =>
+          numbered(id, sequence, isLowest ? sequence : 1),
+        );
+        const expected = [];
+        for (const payload of payloads) expected.push(await single.apply(payload));
+
+        expect(await batched.applyAll(payloads)).toEqual(expected);
+      }),
+    );
+  });
+});
+
 describe("copies of a command", () => {
   test("rule 61: a command is executed once and each copy gets its result, in any order and batch and after restarts", async () => {
     // A client with at most `window` unfinished commands. The log contains each command one to three times. Some copies

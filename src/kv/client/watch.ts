@@ -17,7 +17,7 @@ import type { Rules } from "../../util/check-options.ts";
 import { changesFrom, prefixRule } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
-import { isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
+import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
 import { decoded } from "./keys.ts";
@@ -180,8 +180,7 @@ export class ChangeReader {
   /** Reads the first keys from `start` on. */
   async #page(start: string, options: CallOptions): Promise<Page> {
     const { isPrefix, text } = this.#selection;
-    // The end of a prefix is greater than any key that begins with it.
-    const end = isPrefix ? text.padEnd(MAX_KEY_LENGTH + 1, "\uffff") : `${text}\0`;
+    const end = isPrefix ? endOfPrefix(text) : `${text}\0`;
     const query = { type: "range", start, end, limit: PAGE_KEYS, reverse: false } as const;
     const accept = (index: LogIndex, value: unknown): Page => {
       const { entries, more } = detached(value as KvRangeAnswer);
