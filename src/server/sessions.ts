@@ -233,8 +233,10 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
       admitted.push(outcome);
     }
     const results = fresh.length === 0 ? [] : this.#machine.apply(fresh);
-    if (!isPromise(results)) return void this.#answer(admitted, fresh, results, answers);
-    return Promise.resolve(results).then((all) => this.#answer(admitted, fresh, all, answers));
+    if (isPromise(results))
+      return Promise.resolve(results).then((all) => this.#answer(admitted, fresh, all, answers));
+    this.#answer(admitted, fresh, results, answers);
+    return undefined;
   }
 
   /** Encodes a command without a session. */

@@ -109,15 +109,15 @@ describe("commands", () => {
   test("commands end next to a steady plain writer of their key (embedding rule 1)", async () => {
     const client = await start();
     let writes = 0;
-    let isWriting = true;
+    const stop = new AbortController();
     const write = async (writer: KvClient): Promise<void> => {
-      for (; isWriting; writes += 1) await writer.increment("shop/counts/n");
+      for (; !stop.signal.aborted; writes += 1) await writer.increment("shop/counts/n");
     };
     const writers = ["n1", "n2", "n3"].map((id) => write(world.client(id)));
     await world.cluster.clock.until(() => writes > 30);
 
     for (let calls = 0; calls < 10; calls += 1) await done(client.use(shop).add("n", 1000));
-    isWriting = false;
+    stop.abort();
     await done(Promise.all(writers));
 
     expect(await done(client.use(shop).count("n"))).toBe(10_000 + writes);
@@ -329,13 +329,13 @@ describe("queries", () => {
   test("an async query sees one log index while commands are applied (embedding rule 6)", async () => {
     const { add, move, later } = (await start()).use(shop);
     await done(Promise.all([add("a"), add("c", 2), add("d", 3)]));
-    let open = (): void => undefined;
+    let open: (() => void) | undefined;
     gate = new Promise((resolve) => (open = resolve));
     const answer = later();
     await world.cluster.clock.advance(100);
 
     await done(Promise.all([move("a", "b"), add("c")]));
-    open();
+    open?.();
 
     const all = [
       { key: "a", value: 1 },

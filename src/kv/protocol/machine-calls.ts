@@ -22,14 +22,14 @@ const value = optional(ruleOf(valueFrom));
 const name = textUpTo(256);
 const target = { machine: name, name, arguments: arrayOf(value, MAX_ARGUMENTS) };
 
-const read = fields({
+const readRule = fields({
   key: ruleOf(keyFrom),
   value,
   digest: optional(must<Uint8Array>("bytes", (given) => given instanceof Uint8Array)),
 });
 
 /** A key that a command has read, with its value or the hash of its value. If both are missing, the key did not exist. */
-export type Read = Accepted<typeof read>;
+export type Read = Accepted<typeof readRule>;
 
 const outcome = variants({
   returned: { value },
@@ -49,7 +49,11 @@ export type CallResult =
   | { readonly status: "aborted"; readonly isFull: boolean; readonly reason: string }
   | typeof AGAIN;
 
-const effects = { reads: arrayOf(read, MAX_TRANSACTION_ITEMS), operations: operationList, outcome };
+const effects = {
+  reads: arrayOf(readRule, MAX_TRANSACTION_ITEMS),
+  operations: operationList,
+  outcome,
+};
 
 export const machineCommands = {
   /** Calls a command. The ids of its jobs begin with `id`. If this entry reaches the log unchanged, its result is `AGAIN`. */

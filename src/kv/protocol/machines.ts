@@ -76,6 +76,10 @@ export type QueryContext<Tables extends TableDefinitions> = {
   readonly [Name in keyof Tables]: QueryTable<Tables[Name][typeof VALUE]>;
 };
 
+/** An object without properties. */
+// oxlint-disable-next-line typescript/no-generated-empty-object-type
+type None = Record<never, never>;
+
 type Functions<Context> = Readonly<Record<string, (context: Context, ...all: never[]) => unknown>>;
 
 /** The result of `defineMachine`. Without type arguments, it stands for any machine. */
@@ -168,7 +172,7 @@ export function table<Value extends Plain<Value>>(): TableDefinition<Value> {
  * keys of the store with the prefix `MACHINE/TABLE/`.
  */
 export function defineMachine<
-  Tables extends TableDefinitions = Record<never, never>,
+  Tables extends TableDefinitions = None,
   Commands extends Functions<CommandContext<Tables>> = Functions<CommandContext<Tables>>,
   Queries extends Functions<QueryContext<Tables>> = Functions<QueryContext<Tables>>,
 >(
@@ -193,7 +197,7 @@ export function defineMachine<
 }
 
 /** Has no functions if the definition has left them out. Otherwise, the client would accept any name. */
-type Declared<All> = string extends keyof All ? Record<never, never> : All;
+type Declared<All> = string extends keyof All ? None : All;
 
 /** Returns the machines that a module exports, each once. */
 export function machinesIn(exported: object): readonly Machine[] {
