@@ -6,7 +6,6 @@ import type { Logger } from "../interfaces/logger.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Transport } from "../interfaces/transport.ts";
 import { kvStore } from "../kv/index.ts";
-import type { KvStoreOptions } from "../kv/index.ts";
 import { machinesIn } from "../kv/protocol/machines.ts";
 import type { Machine } from "../kv/protocol/machines.ts";
 import { queueMetrics } from "../metrics/index.ts";
@@ -25,7 +24,7 @@ export interface MemberSettings {
   readonly data: string | Storage;
   readonly storage: FileStorageOptions;
   readonly machines: Machines | undefined;
-  readonly store?: Omit<KvStoreOptions, "tables" | "machines">;
+  readonly commandTimeoutMs: number | undefined;
   readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
 }
 
@@ -49,7 +48,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const { transport, stopping, logger, health } = host;
   const { data, member: options } = settings;
   const machines = await load(settings.machines);
-  const store = { ...settings.store, ...(machines && { machines }) };
+  const store = { machines, commandTimeoutMs: settings.commandTimeoutMs };
   if (typeof data === "string") assertNotHalfReplaced(data);
   const starting = RaftNode.start({
     ...options,

@@ -6,7 +6,7 @@ import { rejection } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { ClientLink, Transport } from "../interfaces/transport.ts";
-import type { KvClientOptions } from "../kv/index.ts";
+import type { KvClientOptions, KvStoreOptions } from "../kv/index.ts";
 import { memberName } from "../node/options.ts";
 import type { MemberOptions } from "../node/options.ts";
 import type { FileStorageOptions } from "../storage/file-storage.ts";
@@ -32,6 +32,7 @@ export interface EmbedOptions
   extends
     Pick<MemberOptions, "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot">,
     Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
+    Pick<KvStoreOptions, "commandTimeoutMs">,
     TcpTransportOptions,
     Pick<KvClientOptions, "timeoutMs" | "leaseTtlMs"> {
   /** The folder for the data of the member. Default: `QUORATE_DATA`, or else `quorate-data` in the working directory. */
@@ -107,6 +108,7 @@ const rules: Rules<keyof EmbedOptions> = {
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
   snapshot: anything,
+  commandTimeoutMs: anything,
   quotaBytes: anything,
   reserveBytes: anything,
   timeoutMs: anything,
@@ -137,6 +139,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
   return {
     data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
     storage: { quotaBytes, reserveBytes },
+    commandTimeoutMs: given.commandTimeoutMs,
     machines:
       typeof machines === "string" || machines instanceof URL ? moduleUrl(machines) : machines,
     member: {

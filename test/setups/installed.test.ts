@@ -13,10 +13,18 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { TcpClientLink, type TlsOptions } from "../../src/transport/tcp.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
+import { serviceFor, SHOP } from "../embedding/application.ts";
 import { strangers } from "../support/strangers.ts";
 import { certificate } from "../transport/fixtures.ts";
 
-const TOOLS = ["bun@1.4.5", "deno@2.9.6", "esbuild@0.28.2", "@vercel/ncc@0.45.0", "vitest@4.1.12"];
+const TOOLS = [
+  "bun@1.4.5",
+  "deno@2.9.6",
+  "esbuild@0.28.2",
+  "@vercel/ncc@0.45.0",
+  "vitest@4.1.12",
+  "tsx@4.23.16",
+];
 const NODES = [24, 26];
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -165,6 +173,36 @@ describe("runtimes", { timeout: 300_000 }, () => {
       const outcome = await runScenario([...restricted, "member.mjs"]);
       if (version === 24 && outcome === "jobs: 1, 2") return;
       expect(outcome).toMatch(/^RAFT_UNSUPPORTED: .*without --permission/);
+    },
+  );
+});
+
+/** Writes a service that names its machines like this, and returns its folder. */
+async function serviceWith(name: string): Promise<string> {
+  const service = await mkdtemp(join(app, "service-"));
+  await writeFile(join(service, "shop.ts"), SHOP);
+  await writeFile(join(service, "main.ts"), serviceFor(name));
+  return service;
+}
+
+describe("a service in TypeScript whose member has a thread", { timeout: 300_000 }, () => {
+  test("the output of tsc runs", async () => {
+    const service = await serviceWith("./shop.js");
+    const types = ["--types", "node", "--typeRoots", join(root, "node_modules/@types")];
+    const options = ["--strict", "--skipLibCheck", "--module", "nodenext", "--outDir", "out"];
+    await run([join(root, "node_modules/.bin/tsc"), ...types, ...options, "main.ts"], service);
+    expect(await run([process.execPath, "out/main.js"], service)).toBe("5");
+  });
+
+  test.skipIf(!hasMicromamba).each(NODES)("Node %i strips its types", async (version) => {
+    expect(await run([nodeOf(version), "main.ts"], await serviceWith("./shop.ts"))).toBe("5");
+  });
+
+  test.each([process.execPath, ...(hasMicromamba ? NODES.map(nodeOf) : [])])(
+    "tsx runs it with %s",
+    async (node) => {
+      for (const loader of [[tool("tsx")], ["--import", "tsx"]])
+        expect(await run([node, ...loader, "main.ts"], await serviceWith("./shop.js"))).toBe("5");
     },
   );
 });

@@ -174,6 +174,13 @@ function withTuning(command: ReturnType<typeof withOptions>) {
         { min: 1, max },
       ),
     )
+    .addOption(
+      integerOption(
+        "--command-timeout <MS>",
+        "interrupt a command of --machines after this time (default: 200)",
+        { min: 1, max: 60_000 },
+      ),
+    )
     .option(
       "--check-invariants",
       "check all invariants of the algorithm after every step, which is slow, and stop if one is violated",
@@ -197,6 +204,7 @@ export function declareSettings(command: Command): () => NodeSettings {
     return {
       data,
       machines: flags.machines,
+      commandTimeoutMs: flags.commandTimeout,
       storage: {
         quotaBytes: quotaMib && quotaMib * MIB,
         reserveBytes: reserveMib && reserveMib * MIB,
