@@ -119,6 +119,12 @@ export function messageOf(error: unknown): string {
   return error.message;
 }
 
+/** Returns whether an error or one of its causes says that the stack is full. That is the fault of the caller, not of the code that threw. */
+export function isStackOverflow(error: unknown): boolean {
+  if (error instanceof RaftError) return isStackOverflow(error.cause);
+  return error instanceof RangeError && error.message.includes("call stack size");
+}
+
 /** Converts the error of a storage to a `RaftError`. `what` says what has failed. */
 export function storageFailure(cause: unknown, what: string): RaftError {
   if (isRaftError(cause)) return cause;

@@ -1,5 +1,6 @@
 /** The program of a member's thread. It never waits for the thread of the service, which may be blocked. */
 
+import { inspect } from "node:util";
 import { parentPort, workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
@@ -37,6 +38,11 @@ parentPort?.on("message", (order: Order) => {
   if (order === "stop") return stopping.abort();
   isUnread = false;
   send();
+});
+
+// The code of a machine can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
+process.on("unhandledRejection", (error) => {
+  log("error", `a promise in the member's thread was rejected, and not awaited: ${inspect(error)}`);
 });
 
 try {

@@ -1,6 +1,6 @@
 /** Views that show the keys of a machine as they were at one log index. While a view is open, it keeps the former value of each key that changes. */
 
-import { rejection } from "../../errors.ts";
+import { isStackOverflow, rejection } from "../../errors.ts";
 import type { Table } from "../../interfaces/tables.ts";
 import type { RangeQuery } from "../protocol/keys.ts";
 import type { VersionedValue } from "../protocol/results.ts";
@@ -71,7 +71,7 @@ export class View {
     try {
       return this.#former.has(key) ? this.#former.get(key) : this.#table.get(key)?.value;
     } catch (error) {
-      this.failure ??= { error };
+      if (!isStackOverflow(error)) this.failure ??= { error };
       throw error;
     }
   }
@@ -88,7 +88,7 @@ export class View {
         if (found.size === limit || length > MAX_LENGTH) break;
       }
     } catch (error) {
-      this.failure ??= { error };
+      if (!isStackOverflow(error)) this.failure ??= { error };
       throw error;
     }
     if (length > MAX_LENGTH)

@@ -15,9 +15,8 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
-import { rejection } from "../../errors.ts";
+import { isStackOverflow, rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
-import type { Clock } from "../../interfaces/clock.ts";
 import type { CompletionHandler } from "../../interfaces/results.ts";
 import { payloadIn, withPayload } from "../../protocol/sessions.ts";
 import type { SessionResult } from "../../protocol/sessions.ts";
@@ -56,7 +55,6 @@ const NO_WRITES: Writes = new Map();
 
 export class CommandRunner implements Rewriter {
   readonly #runner: Runner;
-  readonly #clock: Clock;
   #waiting: Call[] = [];
   #inFlight = 0;
   #arrived = 0;
@@ -71,7 +69,6 @@ export class CommandRunner implements Rewriter {
 
   constructor(runner: Runner) {
     this.#runner = runner;
-    this.#clock = runner.clock;
   }
 
   wants(bytes: Uint8Array): boolean {
@@ -128,12 +125,12 @@ export class CommandRunner implements Rewriter {
   #afterTurn(): void {
     this.#isTurnDue = false;
     // The node may answer another read at once. The event loop must come first, because a turn can be long.
-    if (this.#waiting.length > 0) this.#clock.defer(() => this.#continue());
+    if (this.#waiting.length > 0) this.#runner.timeLimit.defer(() => this.#continue());
     else this.#continue();
   }
 
   #turn(keys: Keys): void {
-    if (this.#isDraining) return;
+    if (this.#isDraining || this.#runner.timeLimit.isResting) return;
     this.#dropAbandoned();
     const { role, id } = this.#runner.host.status();
     if (role === "leader") this.#runSome(keys, id);
@@ -161,7 +158,7 @@ export class CommandRunner implements Rewriter {
           return writes === undefined ? keys.get(key)?.value : writes.get(key);
         } catch (error) {
           // The command could catch it.
-          damage = { error };
+          if (!isStackOverflow(error)) damage = { error };
           throw error;
         }
       },

@@ -20,6 +20,9 @@ import type { Task } from "./time-limit.ts";
 /** Maximum duration of an `async` query in milliseconds. */
 const MAX_QUERY_MS = 5000;
 
+/** A query looks at the time of the event loop after so many reads. Short queries are never blamed for the time that others take. */
+const READS_PER_CHECK = 1024;
+
 interface Query extends Task {
   readonly machine: Machine;
   readonly target: Target;
@@ -71,10 +74,11 @@ export class QueryRunner {
 
   #turn(): void {
     const { clock, host, timeLimit } = this.#runner;
+    if (timeLimit.isResting) return timeLimit.defer(() => this.#turn());
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
     const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
     const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
-    if (this.#waiting.length > 0) clock.defer(() => this.#turn());
+    if (this.#waiting.length > 0) timeLimit.defer(() => this.#turn());
     for (const [at, { label, end }] of started.entries()) {
       const result = results[at] ?? thrown(timeLimit.error(label));
       if (!isPromise(result)) {
@@ -112,11 +116,23 @@ export class QueryRunner {
   #tableOf(prefix: string, query: Query): QueryTable<unknown> {
     const { clock, timeLimit } = this.#runner;
     const deadline = clock.now() + MAX_QUERY_MS;
+    let reads = 0;
     const view = (): View => {
       timeLimit.check();
+      reads += 1;
       // No timer would end a loop that only awaits reads from memory.
+      if (reads % READS_PER_CHECK === 0) timeLimit.checkAsync(query.label);
       if (!query.hasEnded && clock.now() <= deadline) return query.view;
       throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended, or took too long`);
+    };
+    const range: QueryTable<unknown>["range"] = async (options = {}) => {
+      const entries = await view().range(rangeIn(prefix, options));
+      // The member must get a turn between the ranges of a query.
+      await new Promise<void>((resolve) => clock.defer(resolve));
+      return entries.map(([key, value]) => ({
+        key: key.slice(prefix.length),
+        value: fromStored(value),
+      }));
     };
     return {
       get: (key) => {
@@ -124,14 +140,11 @@ export class QueryRunner {
         return found === undefined ? undefined : fromStored(found);
       },
       has: (key) => view().get(keyIn(prefix, key)) !== undefined,
-      range: async (options = {}) => {
-        const entries = await view().range(rangeIn(prefix, options));
-        // The member must get a turn between the ranges of a query.
-        await new Promise<void>((resolve) => clock.defer(resolve));
-        return entries.map(([key, value]) => ({
-          key: key.slice(prefix.length),
-          value: fromStored(value),
-        }));
+      range: (options) => {
+        const entries = range(options);
+        // The query may await it later, or never. An unhandled rejection would end the process.
+        entries.catch(() => undefined);
+        return entries;
       },
     };
   }

@@ -29,11 +29,17 @@ const SLOW_MS = 50;
 /** After its limit, a task gets an error from each read and write. So it is interrupted in its own code, not in that of the tables. */
 const GRACE_MS = 20;
 
+/** After a slow turn, no task runs for this part of its duration. Otherwise, the slow turns of commands and queries add up. */
+const REST = 0.2;
+
 export class TimeLimit {
   readonly #clock: Clock;
   readonly #limitMs: number;
   readonly #runCommands: RunCommands;
   #deadline = Infinity;
+  #restUntil = -Infinity;
+  /** Time of the first `checkAsync` since the event loop has last turned. */
+  #busySince: number | undefined;
 
   constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
     this.#clock = clock;
@@ -44,6 +50,35 @@ export class TimeLimit {
   /** Throws if the running task has exceeded the limit. */
   check(): void {
     if (this.#clock.now() > this.#deadline) throw this.error("the call");
+  }
+
+  /** Whether no task may run now, so that the member can exchange messages with the others. */
+  get isResting(): boolean {
+    return this.#clock.now() < this.#restUntil;
+  }
+
+  /** Calls back when the event loop has turned, and the rest is over. */
+  defer(callback: () => void): void {
+    if (this.isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
+    else this.#clock.defer(callback);
+  }
+
+  /** Like `check`, for the code after an `await`. Throws if such code has kept the event loop from turning for longer than the limit. */
+  checkAsync(label: string): void {
+    if (this.#deadline < Infinity) return;
+    const now = this.#clock.now();
+    if (this.#busySince === undefined) this.#clock.defer(() => (this.#busySince = undefined));
+    this.#busySince ??= now;
+    if (now <= this.#busySince + this.#limitMs) return;
+    this.#restAfter(this.#busySince);
+    throw this.error(label);
+  }
+
+  #restAfter(startedAt: number): void {
+    const now = this.#clock.now();
+    // A longer time was a pause of the process.
+    const blockedMs = Math.min(now - startedAt, TURN_MS + this.#limitMs + GRACE_MS);
+    if (blockedMs > SLOW_MS) this.#restUntil = now + REST * blockedMs;
   }
 
   error(label: string): Error {
@@ -79,6 +114,7 @@ export class TimeLimit {
         running = undefined;
       }
     };
+    const turnStartedAt = clock.now();
     try {
       this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS);
     } catch (error) {
@@ -86,6 +122,7 @@ export class TimeLimit {
     } finally {
       this.#deadline = Infinity;
     }
+    this.#restAfter(turnStartedAt);
     // The interruption can also come just after a task has ended.
     const late = running === tasks[results.length] ? running : undefined;
     const blocking = late ?? slow;

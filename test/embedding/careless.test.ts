@@ -1,0 +1,123 @@
+/** Careless code in a machine must harm neither the member nor other calls. */
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { expect, onTestFinished, test } from "vitest";
+import { defineMachine, table } from "../../src/index.ts";
+import type { MachineClient } from "../../src/index.ts";
+import { temporaryFolder } from "../cli/support.ts";
+import { World } from "../kv/support/world.ts";
+import { Lines, start as embedded } from "./members.ts";
+
+let world: World;
+let blocks: { readonly from: number; readonly to: number }[] = [];
+
+function block(): void {
+  const { clock } = world.cluster;
+  const from = clock.now();
+  clock.leap(100);
+  blocks.push({ from, to: clock.now() });
+}
+
+/** Calls `read` at each depth from the end of the stack upwards, until it has enough room. */
+function atEndOfStack<Value>(read: () => Value): Value {
+  try {
+    return atEndOfStack(read);
+  } catch {
+    return read();
+  }
+}
+
+const careless = defineMachine("careless", {
+  tables: { counts: table<number>() },
+  commands: {
+    slowCommand: block,
+    deepCommand: ({ counts }) => atEndOfStack(() => counts.has("n")),
+  },
+  queries: {
+    slowQuery: block,
+    deepQuery: ({ counts }) => atEndOfStack(() => counts.has("n")),
+    async twoRanges({ counts }, limit: number) {
+      const [first, second] = [counts.range(), counts.range({ limit })];
+      return [await first, await second];
+    },
+    async poll({ counts }) {
+      while (!(await Promise.resolve(counts.has("n")))) world.cluster.clock.leap(0.01);
+    },
+  },
+});
+
+async function start(): Promise<MachineClient<typeof careless>> {
+  blocks = [];
+  world = await World.start({}, () => ({ machines: [careless], commandTimeoutMs: 150 }));
+  onTestFinished(async () => void (await world.stop()));
+  const client = world.client((await world.cluster.leader()).id);
+  await done(client.put("careless/counts/other", 1));
+  return client.use(careless);
+}
+
+function done<Value>(promise: Promise<Value>): Promise<Value> {
+  return world.cluster.clock.settle(promise).then(() => promise);
+}
+
+test("the member gets time of its own between slow commands and queries (embedding rule 9)", async () => {
+  const { slowCommand, slowQuery } = await start();
+
+  await done(Promise.all([1, 2, 3].flatMap(() => [slowCommand(), slowQuery()])));
+
+  const pauses = blocks.slice(1).map(({ from }, at) => from - (blocks[at]?.to ?? 0));
+  expect(pauses).toHaveLength(5);
+  expect(Math.min(...pauses)).toBeGreaterThanOrEqual(10);
+});
+
+test("an async query that reads in a loop is interrupted at the time limit (embedding rule 9)", async () => {
+  const { poll } = await start();
+  const before = world.cluster.clock.now();
+
+  const error = await done(poll().catch(String));
+
+  expect(error).toContain("careless.poll was interrupted after 150 ms");
+  expect(world.cluster.clock.now() - before).toBeLessThan(250);
+});
+
+test("a stack overflow within a read is no failure of the tables (embedding rule 4)", async () => {
+  const { deepCommand, deepQuery } = await start();
+
+  const results = await done(Promise.allSettled([deepCommand(), deepQuery()]));
+
+  expect(results).toMatchObject([{ value: false }, { value: false }]);
+});
+
+test("a range that fails before the query awaits it is no unhandled rejection (embedding rule 4)", async () => {
+  const { twoRanges } = await start();
+  const unhandled: unknown[] = [];
+  const note = (error: unknown): void => void unhandled.push(error);
+  process.on("unhandledRejection", note);
+  onTestFinished(() => void process.off("unhandledRejection", note));
+
+  expect(await done(twoRanges(-1).catch(String))).toContain("limit");
+
+  expect(unhandled).toEqual([]);
+});
+
+test("a promise that a command leaves behind does not end the thread (embedding rule 4)", async () => {
+  const folder = await temporaryFolder();
+  const file = join(folder, "machines.mjs");
+  const source = `export const stray = {
+    [Symbol.for("quorate.machine")]: true, name: "stray", tables: {}, queries: {},
+    commands: { run() { Promise.reject(new Error("nobody waits")); } },
+  };`;
+  writeFileSync(file, source);
+  const logger = new Lines();
+  const machines = pathToFileURL(file);
+  const db = await embedded({ data: join(folder, "data"), thread: true, machines, logger });
+  const stray = defineMachine("stray", { commands: { run: () => undefined } });
+
+  const call = db.use(stray).run();
+  call.catch(() => undefined);
+  await logger.shows(/nobody waits/);
+
+  expect(logger.text).not.toContain("crashed");
+  await call;
+});
