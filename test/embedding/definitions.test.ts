@@ -53,6 +53,8 @@ test("the types of calls follow from the definition (embedding rule 8)", () => {
   defineMachine("m", { commands: { at: (_, date: Date) => date.getTime() } });
   // @ts-expect-error The result is not plain data.
   defineMachine("m", { queries: { all: async () => new Map<string, number>() } });
+  // @ts-expect-error An argument without a type could never be passed.
+  defineMachine("m", { commands: { echo: (_, seat: string, user) => `${seat}${String(user)}` } });
   // @ts-expect-error A command is synchronous.
   defineMachine("m", { commands: { wait: async () => 1 } });
 });

@@ -117,10 +117,21 @@ type Checked<All, CanWait> = {
         IsPlain<Given[number]>,
         IsPlain<CanWait extends true ? Awaited<Value> : Value>,
       ] extends true[]
-      ? unknown
+      ? Typed<Given>
       : "arguments and results must be plain data, and a command must not be async"
     : never;
 };
+
+/** An argument without a type is `never`. The compiler would only complain at its callers. */
+type Typed<Given extends readonly unknown[]> = true extends {
+  [At in keyof Given]: At extends `${number}`
+    ? [Given[At]] extends [never]
+      ? true
+      : false
+    : false;
+}[number]
+  ? "each argument after the first one needs a type"
+  : unknown;
 
 type IsPlain<Data> = unknown extends Data
   ? true
