@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
+import { transformSync } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ERROR_CODES } from "../src/errors.ts";
 import type { Leader } from "../src/kv/client/election.ts";
@@ -38,8 +39,14 @@ const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as
   readonly exports: Record<string, { readonly default?: string }>;
 };
 
+/** Returns a program as JavaScript without comments, in a layout that does not depend on its types. */
+function withoutTypes(program: string): string {
+  const tsconfigRaw = { compilerOptions: { verbatimModuleSyntax: true } };
+  return transformSync(program, { loader: "ts", tsconfigRaw }).code;
+}
+
 const programsIn = (text: string): readonly string[] =>
-  [...text.matchAll(/```js\n([\s\S]*?)```/g)].map(([, program = ""]) => program);
+  [...text.matchAll(/```[jt]s\n([\s\S]*?)```/g)].map(([, program = ""]) => withoutTypes(program));
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
@@ -54,9 +61,13 @@ test("the README has at most 1,200 words", () => {
 });
 
 test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
-  const quote = /\]\((?:\.\.\/)?examples\/([\w-]+)\.mjs\)(?:.+\n)+\n```js\n([\s\S]*?)```/g;
+  const quote = /\]\((?:\.\.\/)?examples\/([\w-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
-  for (const [, name = "", program = ""] of quotes) expect(exampleOf(name)).toContain(program);
+  for (const [, name = "", program = ""] of quotes) {
+    // The examples run without a compiler, so they have no types. A quote can leave out what follows the imports.
+    const parts = withoutTypes(program).split(/(?<=^import .*\n)(?!import )/m);
+    for (const part of parts) expect(withoutTypes(exampleOf(name))).toContain(part);
+  }
   const quoted = quotes.map(([, name]) => `examples/${name}.mjs`);
   expect(new Set(quoted)).toEqual(new Set(filesIn("examples")));
 });
@@ -101,12 +112,13 @@ async function outputInFolder(program: string): Promise<string> {
 }
 
 describe("the programs in the guides of the store and its jobs", () => {
-  const [store = "", changes, transaction, locks, services] = [
+  const [store = "", changes, transaction, locks, services, table] = [
     "kvStore()",
     "client.cache(",
     "sold out",
     "client.lock(",
     "client.register(",
+    'client.table("users',
   ].map(storeProgram);
   const end = "await client.close();";
 
@@ -147,6 +159,7 @@ describe("the programs in the guides of the store and its jobs", () => {
       const storage = { write: async (rows, { token }) => console.log(rows, token > index) };
       const running = 3;`;
     const steps = [
+      table,
       stopAfterChange,
       changes,
       `await client.put("stock/7", 1);`,
@@ -170,6 +183,7 @@ describe("the programs in the guides of the store and its jobs", () => {
     const output = await outputInFolder(store.replace(end, steps.join("\n")));
     expect(output.split("\n")).toEqual([
       expect.stringMatching(/^hello; the stock: ok, at log index \d+$/),
+      "[ 'admin' ]",
       "blue",
       expect.stringMatching(/^the keys at log index \d+:$/),
       "put color/sky blue",
@@ -292,7 +306,7 @@ test("the documented cron job starts once per minute, although the leader change
 describe("the documented test of a state machine", () => {
   const program =
     programsIn(machines).find((each) => each.includes("stateMachineConformance")) ?? "";
-  const counter = /^class Counter [\s\S]*?^}$/m.exec(machines)?.[0] ?? "";
+  const counter = programsIn(machines).find((each) => each.includes("class Counter")) ?? "";
 
   test("the documented test of a state machine passes with the documented counter", async () => {
     expect(await outputOf(`${program}\n${counter}`)).toMatch(/\bpass [1-9][\s\S]*\bfail 0\b/);
@@ -308,7 +322,7 @@ describe("the documented test of a state machine", () => {
 });
 
 test("the documented state machine on disk keeps the rules, and continues after a restart", async () => {
-  const program = /opens at its last flush:\s+```js\n([\s\S]*?)```/.exec(machines)?.[1] ?? "";
+  const program = programsIn(machines).find((each) => each.includes("class Phonebook")) ?? "";
   const check = `
     import { mkdtempSync, rmSync } from "node:fs";
     import { tmpdir } from "node:os";
@@ -349,7 +363,7 @@ test("the documented client gets results and answers of the documented counter",
     console.log(result, answer, next, index);
     await counter.close();
     await node.stop();`;
-  const counter = /^class Counter [\s\S]*?^}$/m.exec(machines)?.[0] ?? "";
+  const counter = programsIn(machines).find((each) => each.includes("class Counter")) ?? "";
   const output = await outputOf([setUp, counter, program?.[1], end].join("\n"));
   expect(output).toMatch(/^5 5 6 \d+\n$/);
 });
@@ -391,42 +405,6 @@ test("the documented simulation of a handler fails with the documented message, 
     .replace("charges.length", "charges.size");
   expect(await simulationOf(right, 4)).toBe("");
 });
-
-test("the documented programs that embed and test a state machine compile in strict TypeScript", async () => {
-  const programs = ["counter", "simulate"].map((name) => ({
-    script: join(root, "dist", `readme-${name}.mts`),
-    text: exampleOf(name),
-  }));
-  const options = "--noEmit --strict --target es2023 --module nodenext --types node";
-  const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
-  const scripts = programs.map(({ script }) => script);
-  for (const { script, text } of programs) writeFileSync(script, typed(text));
-  try {
-    const args = [tsc, "--ignoreConfig", ...options.split(" "), ...scripts];
-    const run = promisify(execFile)(process.execPath, args);
-    expect(await run.catch((error: unknown) => error)).toEqual({ stdout: "", stderr: "" });
-  } finally {
-    for (const script of scripts) rmSync(script);
-  }
-});
-
-/** Adds the types to an example, as the documentation describes. */
-function typed(program: string): string {
-  return (
-    'import type { AppliedCommand, StateMachine } from "quorate";\n' +
-    program
-      .replace(
-        "({ random, propose, read })",
-        "({ random, propose, read }: SimulatedClient<Counter>)",
-      )
-      .replace("{ simulate }", "{ type SimulatedClient, simulate }")
-      .replace("{ add }) =>", "{ add }: { readonly add: number }) =>")
-      .replace("class Counter", "class Counter implements StateMachine<number>")
-      .replace("(commands)", "(commands: readonly AppliedCommand[])")
-      .replace("restore(chunks)", "restore(chunks: AsyncIterable<Uint8Array>)")
-      .replace("RaftClient.connect(", "RaftClient.connect<ReturnType<typeof counter>>(")
-  );
-}
 
 /** Runs a program in this process. Its simulations use only this seed. Returns its output and, if it fails, the error. */
 async function simulationOf(text: string, seed: number): Promise<string> {

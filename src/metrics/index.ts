@@ -1,6 +1,7 @@
 /** Exports of `quorate/metrics`: metrics for Prometheus, and the types of the events from which they are made. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { KvJobEvent } from "../kv/client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../util/channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
@@ -11,6 +12,19 @@ export type { MonitoringEvents } from "../util/channels.ts";
 type Listeners = {
   readonly [Name in keyof MonitoringEvents]: (event: MonitoringEvents[Name]) => void;
 };
+
+/** The events of all channels. Workers report the start and the end of each attempt of a job. */
+type AllEvents = MonitoringEvents & { readonly "quorate:job": KvJobEvent };
+
+/** Subscribes to a channel like `subscribe` of `node:diagnostics_channel`, but knows the type of its events. The result unsubscribes. */
+export function onEvent<Name extends keyof AllEvents>(
+  name: Name,
+  listener: (event: AllEvents[Name]) => void,
+): () => void {
+  const onMessage = listener as (event: unknown) => void;
+  subscribe(name, onMessage);
+  return () => void unsubscribe(name, onMessage);
+}
 
 /** Counts what all members and clients in this process do, from its creation until `stop`. */
 export class Metrics {
