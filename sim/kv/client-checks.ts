@@ -10,6 +10,7 @@ import { deepEqual } from "../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { KvOperation } from "./operation.ts";
+import { isDataOf } from "./store-model.ts";
 import type { Step } from "./process.ts";
 import { textWrittenBy } from "./decoded-commands.ts";
 
@@ -113,7 +114,8 @@ export class ClientChecks {
 
   #checkCopy(operation: KvOperation, index: LogIndex, copy: Step["copy"]): void {
     const { store } = this.#machines.model;
-    const differs = (key: string): boolean => copy?.get(key) !== store.at(key, index)?.value;
+    const differs = (key: string): boolean =>
+      !isDataOf(store.at(key, index)?.value, copy?.get(key));
     const key = copy && [...store.keys, ...copy.keys()].find(differs);
     if (key === undefined) return;
     const [found, expected] = [copy?.get(key), store.at(key, index)?.value];

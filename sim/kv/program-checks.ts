@@ -5,11 +5,13 @@
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
+import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { LOCK } from "./process.ts";
 import type { Holding, Step, View } from "./process.ts";
+import { isDataOf } from "./store-model.ts";
 import type { StoreModel } from "./store-model.ts";
 
 export class ProgramChecks {
@@ -93,11 +95,11 @@ export class ProgramChecks {
     const first = until === undefined ? Math.max(from, this.#reached.get(viewer) ?? 0) : from;
     const last = until ?? this.#machines.model.lastIndex;
     const all = [...store.keys.filter((key) => key.startsWith(prefix)), ...keys.keys()];
-    const valueAt = (key: string, index: LogIndex): unknown =>
+    const valueAt = (key: string, index: LogIndex): StoredValue | undefined =>
       key.startsWith(prefix) ? store.at(key, index)?.value : undefined;
     let wrong: string | undefined;
     for (let index = first; index <= last; index += 1) {
-      const differs = (key: string): boolean => keys.get(key) !== valueAt(key, index);
+      const differs = (key: string): boolean => !isDataOf(valueAt(key, index), keys.get(key));
       if (wrong === undefined || !differs(wrong)) wrong = all.find(differs);
       if (wrong !== undefined) continue;
       if (until === undefined) this.#reached.set(viewer, index);

@@ -10,6 +10,7 @@ import { PRIORITIES } from "../../src/kv/protocol/job-operations.ts";
 import type { JobOperation } from "../../src/kv/protocol/job-operations.ts";
 import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
 import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
+import { toStored } from "../../src/kv/protocol/values.ts";
 import { EARLIEST_MS } from "../engine/wall-clock.ts";
 import type { Rng } from "../util/random.ts";
 
@@ -21,6 +22,9 @@ export const MAX_TTL_MS = 3000;
 
 /** Maximum time in milliseconds until a job runs again that has failed: the back-off before the last attempt, with the default settings. */
 export const MAX_BACKOFF_MS = 8000;
+
+/** Few values, so that conditions often hold. */
+const VALUES = [0, 1, toStored({ list: [null, "ü"], bytes: Uint8Array.of(2) })];
 
 const TOPIC = "t";
 
@@ -114,7 +118,7 @@ export function randomCommand(
 
 function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
   const key = randomKey(rng);
-  const value = rng.below(3);
+  const value = rng.pick(VALUES);
   const previous = rng.chance(500_000) ? true : undefined;
   const expiry = rng.pick([
     {},
@@ -260,7 +264,7 @@ function randomKey(rng: Rng): string {
 }
 
 function randomExpectation(rng: Rng): Expectation {
-  return rng.chance(500_000) ? { type: "absent" } : { type: "value", value: rng.below(3) };
+  return rng.chance(500_000) ? { type: "absent" } : { type: "value", value: rng.pick(VALUES) };
 }
 
 function listOf<Item>(rng: Rng, max: number, draw: (at: number) => Item): readonly Item[] {

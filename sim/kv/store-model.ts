@@ -18,7 +18,7 @@ import type {
   TransactionOperation,
 } from "../../src/kv/protocol/transactions.ts";
 import { refusalOf } from "../../src/kv/machine/transactions.ts";
-import { lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
+import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
 import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
 import { deepEqual } from "../util/deep-equal.ts";
@@ -298,6 +298,11 @@ export class StoreModel {
     if (versions === undefined) this.#versions.set(key, [version]);
     else versions.push(version);
   }
+}
+
+/** Returns whether a client has received the data of a stored value. */
+export function isDataOf(stored: StoredValue | undefined, data: unknown): boolean {
+  return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
 }
 
 /** Returns the status of an operation and the new value of its key. */
