@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 import { RaftClient, withClients } from "../../src/client/index.ts";
-import { MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
+import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { stateMachineConformance } from "../../src/testing/index.ts";
 
@@ -124,4 +124,36 @@ test("a command is rejected if the option check returns false or throws", async 
   expect(ends[1]).toMatchObject({ reason: { message: expect.stringContaining('{"ad":1}') } });
   expect((await clock.settle(node.propose(jsonCommand({ add: 2 })))).result).toBe(2);
   await close();
+});
+
+test("after apply has thrown, a corrected version continues with all data, as the guide says", async () => {
+  const clock = new ManualClock();
+  const disk = new MemoryDisk();
+  const start = async (apply: (list: number[], command: { items?: number[] }) => number) => {
+    const starting = RaftNode.start({
+      id: "n1",
+      members: [{ id: "n1", address: "n1:1" }],
+      storage: memoryStorage(disk),
+      transport: new MemoryNetwork({ clock }).transport("n1:1"),
+      clock,
+      stateMachine: jsonState({ initial: [0], apply }),
+    });
+    const node = await clock.settle(starting);
+    await clock.settle(node.waitForLeader());
+    return node;
+  };
+  const wrong = await start((list, { items }) => list.push(...(items as number[])));
+  const errors: unknown[] = [];
+  wrong.on("error", (error) => errors.push(error));
+  await clock.settle(wrong.propose(jsonCommand({ items: [1] })));
+  await expect(clock.settle(wrong.propose(jsonCommand({})))).rejects.toMatchObject({
+    outcome: "unknown",
+  });
+  await clock.settle(Promise.allSettled([wrong.stop()]));
+  expect(errors).toMatchObject([{ code: "RAFT_APPLY_FAILED", cause: expect.any(TypeError) }]);
+
+  const right = await start((list, { items = [] }) => list.push(...items));
+
+  expect((await clock.settle(right.propose(jsonCommand({ items: [2] })))).result).toBe(3);
+  await clock.settle(right.stop());
 });

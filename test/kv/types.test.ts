@@ -1,9 +1,17 @@
 /** Tests of the types of values, tables and queues. `npm run check:types` fails if a line below `@ts-expect-error` compiles. */
 
 import { assertType, expect, expectTypeOf, test } from "vitest";
-import { defineQueue, MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
+import {
+  defineMachine,
+  defineQueue,
+  MemoryNetwork,
+  memoryStorage,
+  RaftNode,
+  table as tableOf,
+} from "../../src/index.ts";
 import { KvClient, kvStore, saga } from "../../src/kv/index.ts";
 import type { KvValue, Plain } from "../../src/kv/index.ts";
+import { outcome, setUp } from "./support/client.ts";
 
 interface Mail {
   readonly to: string;
@@ -93,6 +101,20 @@ test("a table has its type in each call", () => {
     // @ts-expect-error The wrong type.
     await client.transaction((tx) => tx.table(table).put("k", "ann"));
   });
+});
+
+test("the table of a machine has the type and the keys of its definition", async () => {
+  const post = defineMachine("post", { tables: { drafts: tableOf<Mail>() }, commands: {} });
+  const { clock, client } = setUp();
+  await outcome(clock, client.put("post/drafts/1", { to: "ann" }));
+
+  const { value } = await outcome(clock, client.table(post, "drafts").get("1"));
+
+  expectTypeOf(value).toEqualTypeOf<Mail | undefined>();
+  expect(value).toEqual({ to: "ann" });
+  // @ts-expect-error A misspelled table.
+  expect(() => client.table(post, "draft")).toThrow("drafts");
+  await client.close();
 });
 
 test("a defined queue works wherever its name does, and its jobs can contain bytes", async () => {

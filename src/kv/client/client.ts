@@ -17,7 +17,7 @@ import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain } from "../protocol/values.ts";
-import type { Machine, MachineClient } from "../protocol/machines.ts";
+import type { Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { storeCalls } from "./calls.ts";
@@ -69,7 +69,7 @@ import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient } from "./machines.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
-import { KvTable } from "./table.ts";
+import { KvTable, nameIn } from "./table.ts";
 import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
 import { Turns } from "./turns.ts";
@@ -217,8 +217,18 @@ export class KvClient implements AsyncDisposable {
    * await client.transaction(async (tx) => (await tx.table(users).get("7"))?.name);
    * ```
    */
-  table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value> {
-    return new KvTable(this, this.#calls, name);
+  table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value>;
+  /** Returns a table of a machine, with the type of its definition. Writes to it bypass the commands of the machine. */
+  table<Definition extends Machine, Name extends keyof Definition["tables"] & string>(
+    machine: Definition,
+    name: Name,
+  ): KvTable<ValueIn<Definition["tables"][Name]>>;
+  table(owner: string | Machine, name?: string): KvTable<unknown> {
+    return new KvTable(
+      this,
+      this.#calls,
+      name === undefined ? (owner as string) : nameIn(owner, name),
+    );
   }
 
   /**

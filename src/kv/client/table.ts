@@ -4,9 +4,11 @@ import type { Calls } from "../../client/calls.ts";
 import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
-import { format, must, throwIfInvalid } from "../../util/check-options.ts";
+import { format, isObject, must, oneOf, throwIfInvalid } from "../../util/check-options.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
+import { prefixOfTable } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/machines.ts";
 import { isKey } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
@@ -123,6 +125,17 @@ export class KvTable<Value> {
   ): Promise<KvCache<Value>> {
     return loadCache(this.#calls, { ...options, prefix: options.prefix ?? "" }, `${this.name}/`);
   }
+}
+
+/** Returns the name of the view for a table of a machine. Throws `RAFT_INVALID_OPTION`. */
+export function nameIn(machine: Machine | string, table: string): string {
+  if (typeof machine === "string" || !isObject(machine?.tables))
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `expected a result of defineMachine, not ${format(machine)}`,
+    );
+  throwIfInvalid(oneOf(...Object.keys(machine.tables))("the name of the table", table));
+  return prefixOfTable(machine, table).slice(0, -1);
 }
 
 /** Returns the key of the store for a key of a table. Throws `RAFT_INVALID_COMMAND`. */

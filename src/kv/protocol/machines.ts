@@ -21,6 +21,9 @@ export interface TableDefinition<Value = unknown> {
   readonly [VALUE]: Value;
 }
 
+/** The type of the values in a table. */
+export type ValueIn<Table> = Table extends TableDefinition<infer Value> ? Value : never;
+
 type TableDefinitions = Readonly<Record<string, TableDefinition>>;
 
 /** The reads that commands and queries have in common. A key can have any characters. */
