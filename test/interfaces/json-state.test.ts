@@ -143,14 +143,16 @@ test("after apply has thrown, a corrected version continues with all data, as th
     return node;
   };
   const wrong = await start((list, { items }) => list.push(...(items as number[])));
-  const errors: unknown[] = [];
-  wrong.on("error", (error) => errors.push(error));
+  const failure = new Promise((resolve) => wrong.once("error", resolve));
   await clock.settle(wrong.propose(jsonCommand({ items: [1] })));
   await expect(clock.settle(wrong.propose(jsonCommand({})))).rejects.toMatchObject({
     outcome: "unknown",
   });
-  await clock.settle(Promise.allSettled([wrong.stop()]));
-  expect(errors).toMatchObject([{ code: "RAFT_APPLY_FAILED", cause: expect.any(TypeError) }]);
+  expect(await clock.settle(failure)).toMatchObject({
+    code: "RAFT_APPLY_FAILED",
+    cause: expect.any(TypeError),
+  });
+  await clock.settle(wrong.stop());
 
   const right = await start((list, { items = [] }) => list.push(...items));
 
