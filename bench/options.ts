@@ -14,6 +14,7 @@ export const SECTIONS = [
   "watch",
   "failover",
   "embedded",
+  "embedding",
   "members",
   "values",
   "log",

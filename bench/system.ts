@@ -8,10 +8,16 @@ import { measuredOf } from "./measured.ts";
 import type { Measured, Sample } from "./measured.ts";
 import { busyness, usageOf } from "./process-usage.ts";
 
-/** `other build` is the one that `--against` names. etcd has two interfaces for locks, and BullMQ runs on Redis. */
+/**
+ * `other build` is the one that `--against` names. The three names after it are other ways to use this build. etcd has two interfaces for
+ * locks, and BullMQ runs on Redis.
+ */
 export type SystemName =
   | "quorate"
   | "other build"
+  | "same thread"
+  | "increment"
+  | "transaction"
   | "bare line"
   | "etcd"
   | "etcd Mutex"

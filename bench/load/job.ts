@@ -9,6 +9,8 @@ export interface Job {
    * have it, over TCP.
    */
   readonly operation: "put" | "get" | "lock" | "enqueue";
+  /** If set, a `put` of quorate increments a number in this way. `command` needs members with the machine `counter`. */
+  readonly incrementBy?: "command" | "increment" | "transaction";
   /** Whether etcd's lock service takes the locks. By default, etcd's client library does. */
   readonly byLockService?: boolean;
   /** Kind of the reads of an embedded load. Default: linearizable. */

@@ -1,4 +1,4 @@
-/** A cluster of processes that each embed a `RaftNode`, and create the load themselves. */
+/** A cluster of processes that each embed a member, and create the load themselves. */
 
 import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
@@ -10,7 +10,7 @@ import { measureWith } from "../system.ts";
 import type { System } from "../system.ts";
 import type { Build } from "./build.ts";
 
-/** The argument of `embedded-member.ts`. */
+/** The argument of `embedded-member.ts` and `service-member.ts`. */
 export interface MemberOptions {
   /** Folder of the build. */
   readonly build: string;
@@ -19,6 +19,8 @@ export interface MemberOptions {
   readonly folder: string;
   /** Whether the member takes snapshots. */
   readonly snapshots: boolean;
+  /** If set, the process calls `embed` with this option. Otherwise it starts a `RaftNode`. */
+  readonly thread?: boolean;
 }
 
 type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
@@ -41,14 +43,14 @@ export class EmbeddedSystem implements System {
   static async start(
     build: Build,
     size: number,
-    { snapshots }: Pick<MemberOptions, "snapshots"> = { snapshots: true },
+    options: Pick<MemberOptions, "snapshots" | "thread"> = { snapshots: true },
   ): Promise<EmbeddedSystem> {
     const base = await freeBasePort(size);
     const members = Array.from({ length: size }, (_, n) => ({
       id: `n${n + 1}`,
       address: `127.0.0.1:${base + n}`,
     }));
-    const system = new EmbeddedSystem(build.name, { build: build.folder, members, snapshots });
+    const system = new EmbeddedSystem(build.name, { build: build.folder, members, ...options });
     try {
       await Promise.all(members.map(({ id }) => system.launch(id)));
       await system.leader();
@@ -61,7 +63,8 @@ export class EmbeddedSystem implements System {
 
   async launch(id: string): Promise<Child> {
     const options: MemberOptions = { ...this.#options, id, folder: join(this.folder, id) };
-    const member = await Child.node("quorate/embedded-member.js", JSON.stringify(options));
+    const script = options.thread === undefined ? "embedded-member" : "service-member";
+    const member = await Child.node(`quorate/${script}.js`, JSON.stringify(options));
     this.#members.set(id, member);
     return member;
   }

@@ -4,12 +4,14 @@ import type { KvClient } from "../../src/kv/index.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import type { Connect } from "./build.ts";
+import { counter } from "./counter-machine.ts";
 import { JobClients } from "./job-clients.ts";
 
 export class QuorateTarget implements Target {
   readonly #connect: () => KvClient;
   readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
+  #increment: ((key: string) => Promise<unknown>) | undefined;
 
   constructor(connect: Connect, endpoints: readonly string[]) {
     this.#connect = () => connect({ endpoints });
@@ -21,11 +23,12 @@ export class QuorateTarget implements Target {
     while (this.#clients.length < connections) this.#clients.push(this.#connect());
     await Promise.all(gone.map((client) => client.close()));
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
+    this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
     if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients, job);
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
-    settle(this.#client(token).put(key, value), token, outcome);
+    settle(this.#increment?.(key) ?? this.#client(token).put(key, value), token, outcome);
   }
 
   get(token: number, key: string, outcome: Outcome): void {
@@ -50,6 +53,19 @@ export class QuorateTarget implements Target {
     if (client === undefined) throw new Error("there is no connection");
     return client;
   }
+}
+
+/** Returns a function that increments a number. The numbers have other keys than the texts of `put`. */
+function incrementing(
+  client: KvClient,
+  by: NonNullable<Job["incrementBy"]>,
+): (key: string) => Promise<unknown> {
+  if (by === "command") return client.use(counter).increment;
+  if (by === "increment") return (key) => client.increment(`n/${key}`);
+  return (key) =>
+    client.transaction(async (tx) =>
+      tx.put(`n/${key}`, Number((await tx.get(`n/${key}`)) ?? 0) + 1),
+    );
 }
 
 function settle(call: Promise<unknown>, token: number, outcome: Outcome): void {

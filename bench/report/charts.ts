@@ -11,6 +11,9 @@ import { groupedBy, labelText, loadText } from "./tables.ts";
 const COLOURS: Readonly<Record<SystemName, string>> = {
   quorate: "#1d6fd8",
   "other build": "#c2570c",
+  "same thread": "#7a8494",
+  increment: "#0f8a7e",
+  transaction: "#8a5a2b",
   "bare line": "#7a8494",
   etcd: "#0f8a7e",
   "etcd Mutex": "#0f8a7e",

@@ -21,6 +21,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   watch: "A change of a key, until the clients that watch it have received it",
   failover: "From a SIGKILL of the leader to the next acknowledged write",
   embedded: "Writes and reads from inside the members",
+  embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   members: "Writes of 256 clients, by the number of members",
   values: "Writes of 16 clients, by the size of the value",
   log: "One member without snapshots, by the length of its log",

@@ -4,6 +4,7 @@ import type { Clusters } from "../clusters.ts";
 import type { Section } from "../options.ts";
 import type { Run } from "../run.ts";
 import { measureCore } from "./core.ts";
+import { measureEmbedding } from "./embedding.ts";
 import { measureFailover } from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
@@ -22,6 +23,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   watch: measureWatch,
   failover: alone(measureFailover),
   embedded: alone(loads.measureEmbedded),
+  embedding: alone(measureEmbedding),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
   log: alone(measureLog),

@@ -54,7 +54,7 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
 }, 120_000);
 
 test("locks, jobs, watches, embedded members and the core are measured without failures", async () => {
-  const sections = ["locks", "jobs", "watch", "embedded", "core"];
+  const sections = ["locks", "jobs", "watch", "embedded", "embedding", "core"];
   const args = `--only ${sections.join()} --clients 4 --json`;
 
   const { figures, failures } = JSON.parse(
