@@ -10,6 +10,7 @@ const isBuilt = process.env["npm_lifecycle_event"] === "test";
 
 /** Tests that only a script of their own runs, because they build another commit or install packages. */
 const SEPARATE = {
+  acceptance: "test/acceptance/embedded-service.test.ts",
   "test:upgrade": "test/acceptance/upgrade.test.ts",
   "check:setups": "test/setups/installed.test.ts",
 };

@@ -69,7 +69,16 @@ test("each example is quoted, and a program that follows the link to an example 
     for (const part of parts) expect(withoutTypes(exampleOf(name))).toContain(part);
   }
   const quoted = quotes.map(([, name]) => `examples/${name}.mjs`);
-  expect(new Set(quoted)).toEqual(new Set(filesIn("examples")));
+  expect(new Set(quoted)).toEqual(
+    new Set(filesIn("examples").filter((path) => path.endsWith(".mjs"))),
+  );
+});
+
+test("the first program of the README consists of the two files of its example, with at most 25 lines", () => {
+  const files = ["seats", "main"].map((name) => textOf(`examples/first/${name}.ts`));
+  const blocks = [...readme.matchAll(/^```\w+\n([\s\S]*?)```/gm)].map(([, text]) => text);
+  expect(blocks.slice(0, 2)).toEqual(files);
+  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
 });
 
 /** Returns a new folder for the data of a program. */
