@@ -107,6 +107,10 @@ test("the example of the store prints its keys", async () => {
   );
 });
 
+test("the example of a service's tests passes with node:test, and its process ends by itself", async () => {
+  expect(await outputOfFile("examples/test-service.mjs")).toMatch(/pass 2\n. fail 0\n/);
+});
+
 test("the example of a waiting query receives its letter", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
@@ -399,6 +403,14 @@ describe("the documented simulation of a state machine", () => {
       withoutNumbers(message.trimEnd()),
     );
   });
+});
+
+test("the documented simulation of a machine fails with the documented message", async () => {
+  const run = exampleOf("simulate-machine").replace("simulate({", "simulate({ shrinkRuns: 0,");
+  const [, message = "", seed] =
+    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/testing.md")) ?? [];
+  expect(message).not.toBe("");
+  expect(withoutNumbers(await simulationOf(run, Number(seed)))).toContain(withoutNumbers(message));
 });
 
 test("the documented simulation of a handler fails with the documented message, and passes without the mistake", async () => {

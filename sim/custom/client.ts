@@ -33,6 +33,7 @@ const PERMANENT_ERRORS: readonly RaftErrorCode[] = [
   "RAFT_INVALID_COMMAND",
   "RAFT_INVALID_OPTION",
   "RAFT_QUERY_FAILED",
+  "RAFT_COMMAND_FAILED",
 ];
 
 /** Maximum delay between two attempts. The delay doubles after each attempt. */

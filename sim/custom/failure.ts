@@ -25,7 +25,7 @@ export class SimulationError extends Error {
    * The violated property:
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
-   * - `"endless"`: a call of the workload or of a handler does not end.
+   * - `"endless"`: a call of the workload, a handler or a command does not end.
    * - `"determinism"`: two runs with the same seed differed.
    * - `"effect"`: no call of `propose` or `read` was answered in any run, and no handler has returned.
    * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
@@ -70,10 +70,10 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "`digest` must return a string, a number or bytes for every state, including the initial one",
   atEnd:
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
-  endless: "look for an endless loop in the workload or in a handler",
+  endless: "look for an endless loop in the workload, a handler or a command",
   determinism:
     "a run must depend only on its seed; look for clocks, randomness, I/O, or variables that are shared between runs",
-  effect: "the workload must call `propose` or `read`, or add jobs for the handlers",
+  effect: "the workload must call `propose`, `read` or a machine, or add jobs for the handlers",
   L13: "look for a timer or I/O in the handler: simulated time has neither",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
   S13: "`apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out",

@@ -1,13 +1,15 @@
-/** `quorate/sim`: tests your own state machine, or the handlers of your queues, in a simulated cluster with faults, and checks every step. */
+/** `quorate/sim`: tests your machines and handlers, or your own state machine, in a simulated cluster with faults, and checks every step. */
 
 export type { Answered, Applied } from "../../src/interfaces/results.ts";
 export type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 export type { Digest } from "./digest.ts";
 export type {
-  JobsEnd,
+  StoreEnd,
   SimulatedHandler,
   SimulatedProcess,
-  SimulateJobsOptions,
+  SimulateStoreOptions,
+  StoreSeen,
+  TablesSeen,
 } from "./jobs-options.ts";
 export { SimulationError } from "./failure.ts";
 export type {

@@ -1,7 +1,15 @@
-/** Runs the handlers and the workload of a user of `quorate/sim` with the key-value store. */
+/** Runs the machines, the handlers and the workload of a user of `quorate/sim` with the key-value store. */
 
 import { fromStored } from "../../src/kv/protocol/values.ts";
 import { messageOf } from "../../src/errors.ts";
+import { prefixOfTable } from "../../src/kv/protocol/machines.ts";
+import type { Machine } from "../../src/kv/protocol/machines.ts";
+import { runWithTimeLimit } from "../../src/kv/runner/time-limit.ts";
+import { kvStore } from "../../src/kv/store.ts";
+import { durableTables } from "../../src/tables/durable.ts";
+import { memoryTables } from "../../src/tables/memory.ts";
+import { withTimeAndRandom } from "../../src/testing/replaced-globals.ts";
+import { isObject } from "../../src/util/check-options.ts";
 import type {
   Application,
   ApplicationMember,
@@ -9,17 +17,21 @@ import type {
   WorkloadWorld,
 } from "../cluster/application.ts";
 import type { ClientOperation } from "../engine/trace.ts";
-import { kvApplication } from "../kv/application.ts";
 import { MachineChecks } from "../kv/machine-checks.ts";
 import type { NaiveJob } from "../kv/naive-jobs.ts";
+import type { StoreModel } from "../kv/store-model.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import type { Ghost } from "../safety/ghost.ts";
-import type { JobsEnd, JobsOptions } from "./jobs-options.ts";
+import { Rng } from "../util/random.ts";
+import type { StoreEnd, JobsOptions, StoreSeen, TablesSeen } from "./jobs-options.ts";
 import { JobsWorkload } from "./jobs-workload.ts";
 import { problemAtEnd } from "./settles.ts";
 
 /** Jobs that the workload has delayed by more than this number of milliseconds do not have to run. */
 const LONG_DELAY_MS = 30_000;
+
+/** A command that takes this number of real milliseconds is considered an endless loop. */
+const ENDLESS_MS = 5000;
 
 /** The application of a single run. */
 export class JobsApplication implements Application {
@@ -27,20 +39,47 @@ export class JobsApplication implements Application {
   cause: unknown;
   readonly #options: JobsOptions;
   readonly #model: unknown;
+  readonly #random: Rng;
   #ghost: Ghost | undefined;
   #machines: MachineChecks | undefined;
+  /** Index of the last entry after which the invariant was checked. */
+  #checked = 0;
 
-  constructor(options: JobsOptions) {
+  constructor(options: JobsOptions, seed: number) {
+    this.#random = new Rng(seed, "commands of machines");
     this.#options = options;
     this.#model = options.model?.();
   }
 
-  member(place: Parameters<Application["member"]>[0]): ApplicationMember {
-    return kvApplication.member(place);
+  member({ clock, store }: Parameters<Application["member"]>[0]): ApplicationMember {
+    return kvStore({
+      clock,
+      tables: store === undefined ? memoryTables() : durableTables(store, clock),
+      machines: this.#options.machines,
+      runCommands: (run) =>
+        withTimeAndRandom(
+          () => clock.wallTime(),
+          () => this.#random.fraction(),
+          () => this.#runCommands(run),
+        ),
+    });
+  }
+
+  /** With the usual time limit, a run would depend on the speed of the computer. */
+  #runCommands(run: () => void): void {
+    try {
+      runWithTimeLimit(run, ENDLESS_MS);
+    } catch (error) {
+      if (isObject(error) && error["code"] === "ERR_SCRIPT_EXECUTION_TIMEOUT") {
+        const text = `a command or a query has not returned within ${ENDLESS_MS} ms of real time`;
+        this.#ghost?.report("endless", text, undefined);
+      }
+      throw error;
+    }
   }
 
   workload(world: WorkloadWorld<ClientOperation>): Workload<ClientOperation> {
-    const { jobs } = this.#options;
+    const { jobs = {} } = this.#options;
     return new JobsWorkload({
       world,
       options: this.#options,
@@ -62,7 +101,10 @@ export class JobsApplication implements Application {
     this.#machines = machines;
     return {
       duplicates: 0,
-      onCommit: () => machines.follow(),
+      onCommit: () => {
+        machines.follow();
+        this.#checkInvariant(ghost, machines);
+      },
       onApplied: (view, { commands, results }) => machines.onApplied(view, commands, results),
       checkSnapshot: (view, index, chunks) => machines.checkSnapshot(view, index, chunks),
       onInvoke: () => undefined,
@@ -71,6 +113,34 @@ export class JobsApplication implements Application {
         if (settled.length > 0) await this.#checkRest(ghost, machines);
       },
     };
+  }
+
+  #checkInvariant(ghost: Ghost, { model }: MachineChecks): void {
+    const { invariant } = this.#options;
+    if (invariant === undefined) return;
+    while (this.#checked < model.lastIndex) {
+      this.#checked += 1;
+      try {
+        const result: unknown = invariant(this.#seen(model.store, this.#checked));
+        if (!(result instanceof Promise)) continue;
+        result.catch(() => undefined);
+        throw new TypeError("it must be synchronous, but has returned a promise");
+      } catch (error) {
+        this.cause ??= error;
+        const text = `invariant threw an error after log entry ${this.#checked}: ${messageOf(error)}`;
+        return ghost.report("invariant", text, undefined);
+      }
+    }
+  }
+
+  #seen(store: StoreModel, index: number): StoreSeen<unknown> {
+    const keys = new Map(
+      store.keys.toSorted().flatMap((key) => {
+        const found = store.at(key, index);
+        return found === undefined ? [] : [[key, fromStored(found.value)] as const];
+      }),
+    );
+    return { model: this.#model, keys, tables: (machine) => tablesIn(keys, machine) };
   }
 
   /** Returns the jobs that must still run. */
@@ -88,19 +158,14 @@ export class JobsApplication implements Application {
     const [left] = this.#unfinished();
     if (left !== undefined) {
       const { queue, data, state } = left;
-      const reason = queue in this.#options.jobs ? `it is ${state}` : "the queue has no handler";
+      const reason =
+        queue in (this.#options.jobs ?? {}) ? `it is ${state}` : "the queue has no handler";
       const text = `after the faults, a job of the queue ${queue} with the data ${data} has not ended: ${reason}`;
       return ghost.report("L13", text, undefined);
     }
     const { store, lastIndex } = model;
-    const end: JobsEnd<unknown> = {
-      model: this.#model,
-      keys: new Map(
-        store.keys.flatMap((key) => {
-          const found = store.at(key, lastIndex);
-          return found === undefined ? [] : [[key, fromStored(found.value)] as const];
-        }),
-      ),
+    const end: StoreEnd<unknown> = {
+      ...this.#seen(store, lastIndex),
       deadLetters: store.jobs.jobs
         .filter(({ state }) => state === "dead")
         .map(({ queue, id, data, reason, attempt }) => {
@@ -112,4 +177,16 @@ export class JobsApplication implements Application {
     this.cause ??= problem.cause;
     ghost.report("atEnd", problem.text, undefined);
   }
+}
+
+function tablesIn<Definition extends Machine>(
+  keys: StoreSeen["keys"],
+  machine: Definition,
+): TablesSeen<Definition> {
+  const tables = Object.keys(machine.tables).map((name) => {
+    const prefix = prefixOfTable(machine, name);
+    const own = [...keys].filter(([key]) => key.startsWith(prefix));
+    return [name, new Map(own.map(([key, value]) => [key.slice(prefix.length), value]))];
+  });
+  return Object.fromEntries(tables) as TablesSeen<Definition>;
 }

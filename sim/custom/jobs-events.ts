@@ -15,20 +15,22 @@ const INTERNAL: ReadonlySet<TraceEvent["type"]> = new Set([
   "snapshot-restored",
 ]);
 
-/** Returns the faults, and all attempts of the jobs that had a failed or disturbed one. */
+/** Returns the faults, the calls of machines, and all attempts of the jobs that had a failed or disturbed one. */
 export function eventsOfJobs(events: readonly TraceEvent[]): readonly TraceEvent[] {
   const disturbed = new Set(
     events.flatMap((event) => {
       if (event.type !== "return" || event.operation.answer === RETURNED) return [];
-      return jobOf(event.operation);
+      return jobOf(event.operation) ?? [];
     }),
   );
   return events.filter((event) => {
     if (event.type !== "invoke" && event.type !== "return") return !INTERNAL.has(event.type);
-    return disturbed.size === 0 || disturbed.has(jobOf(event.operation));
+    const job = jobOf(event.operation);
+    return job === undefined || disturbed.size === 0 || disturbed.has(job);
   });
 }
 
-function jobOf({ call }: ClientOperation): string {
-  return call.replace(/ \(attempt \d+\)$/, "");
+/** Returns `undefined` for the call of a machine. */
+function jobOf({ call }: ClientOperation): string | undefined {
+  return /^(.*) \(attempt \d+\)$/s.exec(call)?.[1];
 }

@@ -1,18 +1,21 @@
-/** The options of `simulate` for the handlers of queues. */
+/** The options of `simulate` for the machines and the handlers of a service. */
 
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
 import type { KvJob } from "../../src/kv/client/jobs/attempt.ts";
 import type { KvDeadLetter } from "../../src/kv/client/jobs/queue.ts";
 import type { TransactionWrites } from "../../src/kv/client/transactions.ts";
+import type { Machine, TableDefinition } from "../../src/kv/protocol/machines.ts";
 import type { KvValue } from "../../src/kv/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
 
-/** Options of `simulate` for the handlers of queues. Only `jobs` and `workload` are required. */
-export interface SimulateJobsOptions<Model = undefined> extends Omit<
+/** Options of `simulate` for the machines and the handlers of a service. It needs `workload`, and `machines` or `jobs`. */
+export interface SimulateStoreOptions<Model = undefined> extends Omit<
   SimulateOptions<StateMachine, Model>,
   "machine" | "workload" | "invariant" | "atEnd" | "digest"
 > {
+  /** The machines that the members run. While a command runs, `Date` and `Math.random` depend only on the seed. */
+  readonly machines?: readonly Machine[] | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `saga`. Use the same code as in production, but replace
    * external services by fakes, for example in `model`: promises must settle without timers and I/O, because simulated time has neither.
@@ -20,19 +23,22 @@ export interface SimulateJobsOptions<Model = undefined> extends Omit<
    * Up to three times per run, the process of a handler dies or is paused: at an `await` of a promise, or when the handler has returned. Then its
    * jobs run again in another process. With the profile `"calm"`, this does not happen.
    */
-  readonly jobs: Readonly<Record<string, SimulatedHandler<Model>>>;
+  readonly jobs?: Readonly<Record<string, SimulatedHandler<Model>>> | undefined;
   /**
-   * One call of a client, which usually adds jobs. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
+   * One call of a client, which usually calls commands or adds jobs. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
    * overlap. Its process, too, can die at any `await`.
    *
-   * A call must end. An error that it throws is a violation, unless `store` rejected with it because of a fault.
+   * A call must end. An error that it throws is a violation, unless `store` rejected with it because of a fault. So catch the errors
+   * that your commands throw on purpose.
    */
   readonly workload: (process: SimulatedProcess<Model>) => unknown;
+  /** Throws an error if the data of the store is invalid. Called after each committed log entry. Must be synchronous. */
+  readonly invariant?: ((seen: StoreSeen<Model>) => void) | undefined;
   /**
    * Throws an error if the result of a run is wrong. Called at the end, when all faults and all jobs have ended. It may return a promise,
    * which must settle without timers and I/O.
    */
-  readonly atEnd?: ((end: JobsEnd<Model>) => unknown) | undefined;
+  readonly atEnd?: ((end: StoreEnd<Model>) => unknown) | undefined;
 }
 
 /** A process in simulated time, with a client of the store. */
@@ -51,19 +57,33 @@ export type SimulatedHandler<Model = undefined> = {
   handle(job: KvJob, tx: TransactionWrites, process: SimulatedProcess<Model>): unknown;
 }["handle"];
 
-/** The argument of `atEnd`. */
-export interface JobsEnd<Model = undefined> {
+/** The argument of `invariant`. */
+export interface StoreSeen<Model = undefined> {
   readonly model: Model;
   /** All keys of the store with their values. */
   readonly keys: ReadonlyMap<string, KvValue>;
+  /** Returns the tables of a machine, each as a `Map`. */
+  readonly tables: <Definition extends Machine>(machine: Definition) => TablesSeen<Definition>;
+}
+
+/** The tables of a machine by name. */
+export type TablesSeen<Definition extends Machine> = {
+  readonly [Name in keyof Definition["tables"]]: ReadonlyMap<
+    string,
+    Definition["tables"][Name] extends TableDefinition<infer Value> ? Value : never
+  >;
+};
+
+/** The argument of `atEnd`. */
+export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
   /** All jobs that have failed for the last time. */
   readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt"> & { readonly queue: string })[];
 }
 
 /** The options for any type of model. */
-export type JobsOptions = SimulateJobsOptions<unknown>;
+export type JobsOptions = SimulateStoreOptions<unknown>;
 
-/** Returns whether these are the options for the handlers of queues. */
-export function hasJobs(options: object): options is JobsOptions {
-  return "jobs" in options;
+/** Returns whether these are the options for machines or handlers. */
+export function usesStore(options: object): options is JobsOptions {
+  return "jobs" in options || "machines" in options;
 }

@@ -5,6 +5,7 @@
 
 import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
 import { messageOf } from "../../src/errors.ts";
+import { isObject } from "../../src/util/check-options.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { newOperation } from "../engine/trace.ts";
@@ -66,7 +67,7 @@ const MAX_AWAITS = 20_000;
 const NEVER: Interruption = () => undefined;
 
 export class JobsWorkload implements Workload<ClientOperation> {
-  /** The calls of handlers. */
+  /** The calls of handlers, commands and queries. */
   readonly history: ClientOperation[] = [];
   readonly finishMs: number = FINISH_MS;
   readonly isNeverSilent: boolean = true;
@@ -134,7 +135,65 @@ export class JobsWorkload implements Workload<ClientOperation> {
   }
 
   #connect(plan: ClientPlan, driftPpm?: number): MortalProcess {
-    return { ...connect(this.#parts.world, this.#processes++, plan, driftPpm), onDeath: [] };
+    const process = {
+      ...connect(this.#parts.world, this.#processes++, plan, driftPpm),
+      onDeath: [],
+    };
+    const use = process.store.use.bind(process.store);
+    process.store.use = (machine, options) =>
+      this.#recorded(process, machine.name, use(machine, options));
+    return process;
+  }
+
+  /** Returns the client of a machine whose calls appear in the history. */
+  #recorded<Client extends object>(
+    process: MortalProcess,
+    machine: string,
+    client: Client,
+  ): Client {
+    const methods = Object.entries(
+      client as Record<string, (...all: unknown[]) => Promise<unknown>>,
+    );
+    const recorded = methods.map(([name, method]) => [
+      name,
+      async (...all: unknown[]): Promise<unknown> => {
+        const end = this.#record(
+          process,
+          `${machine}.${name}(${all.map((each) => valueText(each)).join(", ")})`,
+        );
+        try {
+          const value = await method(...all);
+          end("ok", `returns ${valueText(value)}`);
+          return value;
+        } catch (error) {
+          const isRejected = isObject(error) && error["outcome"] === "rejected";
+          end(isRejected ? "rejected" : "unknown", messageOf(error));
+          throw error;
+        }
+      },
+    ]);
+    return Object.fromEntries(recorded) as Client;
+  }
+
+  /** Adds a call to the history. Returns the function that ends it. */
+  #record(
+    process: MortalProcess,
+    call: string,
+  ): (outcome: "ok" | "rejected" | "unknown", text: string) => void {
+    const { scheduler, onInvoke, onReturn } = this.#parts.world;
+    const operation = newOperation(scheduler, this.history.length, process.number, call);
+    this.history.push(operation);
+    onInvoke(operation);
+    const end = (outcome: "ok" | "rejected" | "unknown", text: string): void => {
+      if (operation.outcome !== undefined) return;
+      operation.endStep = scheduler.steps;
+      operation.outcome = outcome;
+      if (outcome === "ok") operation.answer = text;
+      else operation.error = text;
+      onReturn(operation);
+    };
+    process.onDeath.push(() => end("unknown", "its process dies"));
+    return end;
   }
 
   #startWorkers(): void {
@@ -153,7 +212,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
 
   /** Runs the jobs of all queues until `signal` aborts. */
   #work(process: MortalProcess, signal: AbortSignal): void {
-    const { jobs } = this.#parts.options;
+    const { jobs = {} } = this.#parts.options;
     const options = { concurrency: CONCURRENCY, graceMs: 0, signal };
     const workOn = async (queue: string, handler: SimulatedHandler<unknown>): Promise<void> => {
       const run: JobHandler = (...job) => this.#run(process, queue, handler, job);
@@ -175,21 +234,8 @@ export class JobsWorkload implements Workload<ClientOperation> {
     handler: SimulatedHandler<unknown>,
     [job, tx]: Parameters<JobHandler>,
   ): Promise<unknown> {
-    const { scheduler, onInvoke, onReturn } = this.#parts.world;
     const call = `${queue} with ${valueText(job.data)} (attempt ${job.attempt})`;
-    const operation = newOperation(scheduler, this.history.length, process.number, call);
-    this.history.push(operation);
-    onInvoke(operation);
-    const end = (outcome: "ok" | "unknown", text: string): void => {
-      if (operation.outcome !== undefined) return;
-      operation.endStep = scheduler.steps;
-      operation.outcome = outcome;
-      if (outcome === "ok") operation.answer = text;
-      else operation.error = text;
-      onReturn(operation);
-    };
-    process.onDeath.push(() => end("unknown", "its process dies"));
-
+    const end = this.#record(process, call);
     const random = this.#rng(`attempt ${job.attempt} of ${queue}/${job.id}`);
     const fate = this.#fateOfWorker(random);
     const interrupter = this.#interrupter(process, random, () => fate, call);

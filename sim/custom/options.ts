@@ -14,6 +14,7 @@ import {
   hasMethods,
   integer,
   isObject,
+  listOf,
   must,
   oneOf,
   throwIfInvalid,
@@ -22,6 +23,7 @@ import {
 import type { Rules } from "../../src/util/check-options.ts";
 import { stateMachineMethods } from "../../src/interfaces/state-machine.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { machineRule } from "../../src/kv/protocol/machines.ts";
 import { PROFILES } from "../schedule/schedule.ts";
 import type { FaultProfile } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";
@@ -81,7 +83,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
   readonly profile?: FaultProfile | undefined;
   /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
   readonly durationMs?: number | undefined;
-  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 with `jobs`. */
+  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 with `machines` or `jobs`. */
   readonly callsPerSecond?: number | undefined;
   /**
    * Maximum number of additional runs after a violation, to find a shorter run with the same violation: 0 to 100,000.
@@ -164,7 +166,7 @@ export interface SimulationSummary {
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   /** Number of committed log entries. */
   readonly committed: number;
-  /** Number of calls of `propose` and `read` that succeeded, or of handlers that have returned. */
+  /** Number of calls of `propose` and `read` that succeeded, or of commands, queries and handlers that have returned. */
   readonly answered: number;
   /** Number of calls with an unknown outcome, or of handlers that have failed or were interrupted. */
   readonly unknown: number;
@@ -206,9 +208,10 @@ const rules: Rules<keyof CustomOptions> = {
   report: must("the name of a file", (value) => typeof value === "string" && value !== ""),
 };
 
-const { machine: _, invariant: __, digest: ___, ...rulesOfRuns } = rules;
-const rulesForJobs: Rules = {
+const { machine: _, digest: __, ...rulesOfRuns } = rules;
+const rulesForStore: Rules = {
   ...rulesOfRuns,
+  machines: listOf("machines", machineRule),
   jobs: must("an object with a handler for each queue", (value) => {
     const handlers = isObject(value) ? Object.values(value) : [];
     return handlers.length > 0 && handlers.every((handler) => typeof handler === "function");
@@ -217,18 +220,21 @@ const rulesForJobs: Rules = {
 
 /** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. */
 export function settingsOf(options: CustomOptions, seedVariable: string | undefined): Settings {
-  const isForJobs = isObject(options) && "jobs" in options;
+  const isForStore = isObject(options) && ("jobs" in options || "machines" in options);
   const isReplay = seedVariable !== undefined;
   const onlySeed = /^\d+$/.test(seedVariable ?? "") ? Number(seedVariable) : seedVariable;
   throwIfInvalid([
-    ...(isForJobs
-      ? validateOptions("", options, rulesForJobs, ["jobs", "workload"])
+    ...(isForStore
+      ? validateOptions("", options, rulesForStore, [
+          "machines" in options ? "machines" : "jobs",
+          "workload",
+        ])
       : validateOptions("", options, rules, ["machine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
-  if (!isForJobs) checkMachine(options.machine());
+  if (!isForStore) checkMachine(options.machine());
   const { seed, runs = seed === undefined ? 20 : 1, nodes, profile = "default" } = options;
-  const { durationMs = 3000, callsPerSecond = isForJobs ? 10 : 50, shrinkRuns = 200 } = options;
+  const { durationMs = 3000, callsPerSecond = isForStore ? 10 : 50, shrinkRuns = 200 } = options;
   return {
     firstSeed: isReplay ? Number(seedVariable) : (seed ?? 1),
     runs: isReplay ? 1 : runs,

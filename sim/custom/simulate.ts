@@ -21,8 +21,8 @@ import { withInterruptions } from "./awaits.ts";
 import { SimulationError } from "./failure.ts";
 import { JobsApplication } from "./jobs-application.ts";
 import { eventsOfJobs } from "./jobs-events.ts";
-import { hasJobs } from "./jobs-options.ts";
-import type { JobsOptions, SimulateJobsOptions } from "./jobs-options.ts";
+import { usesStore } from "./jobs-options.ts";
+import type { JobsOptions, SimulateStoreOptions } from "./jobs-options.ts";
 import { settingsOf } from "./options.ts";
 import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from "./options.ts";
 
@@ -61,10 +61,16 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
 ): Promise<SimulationSummary>;
 /**
- * Tests the handlers of your queues. It runs the key-value store and processes that call your handlers. These processes die or are paused
- * at any `await` of a handler. Then the job runs again in another process. In the end, each job must be done or a dead letter.
+ * Tests your machines and the handlers of your queues. It runs the key-value store, and processes that call your workload and your handlers.
+ * These processes die or are paused at any `await`. Then a job runs again in another process. In the end, each job must be done or a dead letter.
  *
  * ```ts
+ * await simulate({
+ *   machines: [shop],
+ *   workload: ({ store, random }) => store.use(shop).buy(`user ${random.below(9)}`),
+ *   invariant: ({ tables }) => assert(tables(shop).tickets.size <= 3),
+ * });
+ *
  * await simulate({
  *   model: () => ({ sent: new Set() }),
  *   jobs: { mail: async (job, tx, { model }) => void model.sent.add(job.id) },
@@ -74,7 +80,7 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
  * ```
  */
 export async function simulate<Model = undefined>(
-  options: SimulateJobsOptions<Model>,
+  options: SimulateStoreOptions<Model>,
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
   // They run promises at other moments, so the checks would report violations that do not exist.
@@ -125,7 +131,7 @@ async function runFound(
   const events: TraceEvent[] = [];
   const again = await runOnce(options, shrunk, { onEvent: (event) => events.push(event) });
   const shown = { ...again.outcome, violation: again.outcome.violation ?? violation };
-  const told = hasJobs(options) ? eventsOfJobs(events) : events;
+  const told = usesStore(options) ? eventsOfJobs(events) : events;
   const story = isTold ? storyOf(shrunk, shown.violation, told) : "";
   const report =
     writeReport(options, shown, events, seed) ??
@@ -155,7 +161,7 @@ async function runOnce(
   schedule: Schedule,
   hooks: SimulationHooks = {},
 ): Promise<Run> {
-  if (hasJobs(options)) return runJobs(options, schedule, hooks);
+  if (usesStore(options)) return runJobs(options, schedule, hooks);
   const application = new CustomApplication(options);
   const outcome = await runApplication(application, schedule, hooks);
   return { outcome, cause: application.cause };
@@ -166,7 +172,7 @@ async function runJobs(
   schedule: Schedule,
   hooks: SimulationHooks,
 ): Promise<Run> {
-  const application = new JobsApplication(options);
+  const application = new JobsApplication(options, schedule.seed);
   const run = (): Promise<Outcome> => runApplication(application, schedule, hooks);
   return { outcome: await withInterruptions(run), cause: application.cause };
 }
@@ -245,7 +251,7 @@ function checkEffect({ answered, events, simulatedMs, seed, runs }: SimulationSu
     seed,
     violation: {
       property: "effect",
-      text: `in ${runs} runs, no call of propose or read was answered and no handler has returned, so nothing was tested`,
+      text: `in ${runs} runs, no call of propose, read or a machine was answered and no handler has returned, so nothing was tested`,
       node: undefined,
       step: events,
       timeUs: simulatedMs * 1000,

@@ -1,10 +1,11 @@
 /** The clocks of a test cluster. Each member and each client has one, and its time passes only when the cluster says so. */
 
 import * as timers from "node:timers";
+import { scheduler } from "node:timers/promises";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 
 // A test can replace the global functions, and also those of the module, by fake timers.
-const { setImmediate, setTimeout, clearTimeout } = timers;
+const { setTimeout, clearTimeout } = timers;
 
 /** A timer of up to this number of milliseconds is a pause between two attempts, or collects a batch. A call can wait for it. */
 const MAX_PAUSE_MS = 20;
@@ -35,7 +36,8 @@ export class TestLoop {
   async #run(): Promise<void> {
     try {
       do {
-        await new Promise((resolve) => setImmediate(resolve));
+        // Like `setImmediate`, but fake timers leave it alone.
+        await scheduler.yield();
         if (this.#deferred.length === 0) this.onIdle();
         if (this.#deferred.length === 0 && !this.#endPause()) return;
         for (const callback of this.#deferred.splice(0)) callback();

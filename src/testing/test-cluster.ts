@@ -14,13 +14,22 @@ import { STORE_NAME } from "../kv/protocol/commands.ts";
 import type { KvCommand } from "../kv/protocol/commands.ts";
 import { leaseTtlRule } from "../kv/protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../kv/protocol/queries.ts";
-import { checkOptions, integer, must, throwIfInvalid } from "../util/check-options.ts";
+import type { Machine } from "../kv/protocol/machines.ts";
+import { runWithTimeLimit } from "../kv/runner/time-limit.ts";
+import type { KvStoreOptions } from "../kv/store.ts";
+import { anything, checkOptions, integer, must, throwIfInvalid } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { withTimeAndRandom } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
 
 /** Options for `testCluster`. */
-export interface TestClusterOptions {
+export interface TestClusterOptions extends Pick<KvStoreOptions, "commandTimeoutMs"> {
+  /**
+   * The machines that the members run. While a command runs, `Date` shows the time of the cluster, and `Math.random` returns the same numbers in
+   * each run of the test.
+   */
+  readonly machines?: readonly Machine[] | undefined;
   /** The date at which the cluster starts, for tests of schedules. Default: the current one. */
   readonly now?: Date | undefined;
   /**
@@ -65,6 +74,9 @@ const DAY_MS: number = 24 * HOUR_MS;
 const LEASE_TTL_MS: number = DAY_MS;
 
 const rules: Rules<keyof TestClusterOptions> = {
+  // The store checks these two.
+  machines: anything,
+  commandTimeoutMs: anything,
   now: must("a Date after 1970", (value) => isDate(value) && value.getTime() >= 0),
   handlerWaitMs: integer(0, HOUR_MS),
 };
@@ -104,8 +116,16 @@ class World {
   #lastControl: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
-  constructor({ handlerWaitMs = 1000 }: TestClusterOptions) {
-    this.members = new TestMembers(this.loop, this.random, {});
+  constructor({ machines, commandTimeoutMs, handlerWaitMs = 1000 }: TestClusterOptions) {
+    const now = (): number => this.loop.wallTime;
+    const random = seededRandom(2);
+    this.members = new TestMembers(this.loop, this.random, {
+      machines,
+      commandTimeoutMs,
+      // In this order, because an interruption skips the `finally` blocks inside of it.
+      runCommands: (run, timeoutMs) =>
+        withTimeAndRandom(now, random, () => runWithTimeLimit(run, timeoutMs)),
+    });
     this.#handlerWaitMs = handlerWaitMs;
   }
 

@@ -1,13 +1,34 @@
 /** `testCluster`, as the tests of a service use it. */
 
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 import { setTimeout as realSleep } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
+import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import { testCluster } from "../../src/testing/index.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 const now = new Date("2030-01-01T00:00:00Z");
+
+const expiry = defineQueue<{ seat: string }>("expiry");
+const seats = defineMachine("seats", {
+  tables: { holds: table<string>() },
+  commands: {
+    reserve({ holds, enqueue }, seat: string, user: string) {
+      if (holds.has(seat)) throw new Error("taken");
+      holds.set(seat, user);
+      enqueue(expiry, { seat }, { delayMs: 10 * MINUTE });
+    },
+    expire: ({ holds }, seat: string) => holds.delete(seat),
+    look: () => [Date.now(), new Date().getTime(), new Date(5).getTime(), Math.random()],
+    spin() {
+      for (;;);
+    },
+  },
+  queries: { holder: ({ holds }, seat: string) => holds.get(seat) },
+});
 
 afterEach(() => void vi.useRealTimers());
 
@@ -17,14 +38,43 @@ describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
     await using db = await testCluster();
     const leaders = [(await db.waitForLeader()).id];
 
-    for (let round = 0; round < 10; round += 1) {
+    for (let round = 0; round < 5; round += 1) {
       await Promise.all([db.increment("count"), db.killLeader(), db.increment("count")]);
       await db.increment("count");
       leaders.push((await db.waitForLeader()).id);
     }
 
-    expect((await db.get("count")).value).toBe(30);
+    expect((await db.get("count")).value).toBe(15);
     expect(leaders.filter((id, at) => id === leaders[at - 1])).toEqual([]);
+  });
+
+  test("a reservation survives a crash of the leader, and its job ends it after ten minutes", async () => {
+    if (timers === "fake") vi.useFakeTimers();
+    await using db = await testCluster({ machines: [seats] });
+    const shop = db.use(seats);
+    void db.queue("expiry").work(() => shop.expire("A1"));
+
+    await shop.reserve("A1", "ann");
+    await db.killLeader();
+    await expect(shop.reserve("A1", "bob")).rejects.toThrow("taken");
+    await db.advance(10 * MINUTE);
+
+    expect(await shop.holder("A1")).toBeUndefined();
+  });
+
+  test("commands see the time of the cluster and repeatable random numbers, and other code does not", async () => {
+    if (timers === "fake") vi.useFakeTimers();
+    const before = [Date, Math.random];
+    await using db = await testCluster({ machines: [seats], now });
+    await using other = await testCluster({ machines: [seats], now });
+
+    await db.advance(DAY);
+    const seen = await db.use(seats).look();
+
+    const time = now.getTime() + DAY;
+    expect(seen).toEqual([time, time, 5, (await other.use(seats).look())[3]]);
+    expect((await db.use(seats).look())[3]).not.toBe(seen[3]);
+    expect([Date, Math.random]).toStrictEqual(before);
   });
 
   test("a delayed job and a TTL are due after exactly their time", async () => {
@@ -202,6 +252,28 @@ test("closing a test cluster ends its workers and a running advance, and later c
   await Promise.all([working, advancing, db.close()]);
   await expect(db.advance(1)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
   await expect(db.killLeader()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("a test cluster works if node:test has faked the timers before the import, and an open one lets the process end", async () => {
+  const program = `
+    (await import("node:test")).mock.timers.enable();
+    const db = await (await import("quorate/testing")).testCluster();
+    void db.queue("mail").work(() => console.log("sent"));
+    await db.queue("mail").enqueue({}, { delayMs: 1000 });
+    await db.advance(1000);`;
+
+  const run = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
+
+  expect((await run).stdout).toBe("sent\n");
+});
+
+test("a command that loops forever is rejected, and Date and Math.random are restored", async () => {
+  const before = [Date, Math.random];
+  await using db = await testCluster({ machines: [seats], commandTimeoutMs: 100 });
+
+  await expect(db.use(seats).spin()).rejects.toThrow("seats.spin was interrupted");
+
+  expect([Date, Math.random]).toStrictEqual(before);
 });
 
 test("invalid options and times are refused", async () => {

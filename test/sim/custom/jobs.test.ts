@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/custom/index.ts";
-import type { JobsEnd, SimulateJobsOptions } from "../../../sim/custom/index.ts";
+import type { StoreEnd, SimulateStoreOptions } from "../../../sim/custom/index.ts";
 import type { KvJob } from "../../../src/kv/client/jobs/attempt.ts";
 import { saga } from "../../../src/kv/client/jobs/saga.ts";
 
@@ -26,12 +26,12 @@ class Bank {
 
 const SHORT = { nodes: 1, durationMs: 2000, shrinkRuns: 0 };
 
-const queued: SimulateJobsOptions<Bank>["workload"] = ({ store, random }) =>
+const queued: SimulateStoreOptions<Bank>["workload"] = ({ store, random }) =>
   store.queue("invoice").enqueue({ order: random.below(1_000_000) });
 
 const handler = (): undefined => undefined;
 
-async function violationOf(options: SimulateJobsOptions<Bank>): Promise<SimulationError> {
+async function violationOf(options: SimulateStoreOptions<Bank>): Promise<SimulationError> {
   const found = await simulate({ ...SHORT, model: () => new Bank(), ...options }).then(
     () => undefined,
     (error: unknown) => error,
@@ -41,7 +41,7 @@ async function violationOf(options: SimulateJobsOptions<Bank>): Promise<Simulati
 }
 
 test("all writes of a handler take effect once and each saga is complete or undone, although their processes die", async () => {
-  const ends: JobsEnd<Set<string>>[] = [];
+  const ends: StoreEnd<Set<string>>[] = [];
   const { unknown } = await simulate({
     ...SHORT,
     nodes: 3,
@@ -184,5 +184,5 @@ test("simulate refuses jobs without handlers, and jobs together with a machine",
     [{ jobs: { mail: handler } }, /workload must be a function, not undefined/],
     [{ jobs: { mail: handler }, workload, machine: handler }, /machine is not an option/],
   ] as const)
-    await expect(simulate(options as unknown as SimulateJobsOptions)).rejects.toThrow(text);
+    await expect(simulate(options as unknown as SimulateStoreOptions)).rejects.toThrow(text);
 });
