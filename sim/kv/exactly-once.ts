@@ -98,5 +98,7 @@ function copyIn(payload: Uint8Array): Copy {
 export function indexIn(answer: unknown): LogIndex | undefined {
   if (typeof answer !== "object" || answer === null) return undefined;
   if (!("type" in answer) || answer.type !== "applied" || !("index" in answer)) return undefined;
+  // The effects of a command have had a conflict, so it counts as not executed.
+  if ("result" in answer && deepEqual(answer.result, { status: "again" })) return undefined;
   return typeof answer.index === "number" ? answer.index : undefined;
 }

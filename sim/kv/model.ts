@@ -156,6 +156,8 @@ export class Model {
     }
     const result = this.store.apply(command, entry);
     const answer = { type: "applied", index: entry.index, result };
+    // The leader runs the command of the machine again, under the same number.
+    if (result.status === "again") return answer;
     const bytes = roughSizeOf(result);
     const isLarge = bytes > MAX_SMALL_BYTES;
     session.results.set(sequence, { answer, start: isLarge ? this.#largeBytes : undefined });

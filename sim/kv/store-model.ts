@@ -7,6 +7,8 @@ import type { LogIndex } from "../../src/core/types.ts";
 import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
 import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
+import { readOf } from "../../src/kv/protocol/machine-calls.ts";
+import type { CallResult } from "../../src/kv/protocol/machine-calls.ts";
 import type {
   KvOperationResult,
   KvTransactionResult,
@@ -19,7 +21,7 @@ import type {
 } from "../../src/kv/protocol/transactions.ts";
 import { refusalOf } from "../../src/kv/machine/transactions.ts";
 import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
-import type { StoredValue } from "../../src/kv/protocol/values.ts";
+import type { KvValue, StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
@@ -75,6 +77,12 @@ export class StoreModel {
     return found?.value === undefined ? undefined : { value: found.value, index: found.index };
   }
 
+  /** Like `at`, but returns only the value, as a client gets it. */
+  dataAt(key: string, index: LogIndex): KvValue | undefined {
+    const found = this.at(key, index);
+    return found && fromStored(found.value);
+  }
+
   /** Returns an independent copy with the latest version of each key. */
   clone(): StoreModel {
     const versions = new Map([...this.#versions].map(([key, all]) => [key, all.slice(-1)]));
@@ -104,11 +112,12 @@ export class StoreModel {
         return OK;
       case "tick":
         return OK;
-      case "call":
-      case "effects":
-        throw new Error("no program calls a machine");
       case "transaction":
         return this.#transaction(command, moment);
+      case "call":
+        return { status: "again" };
+      case "effects":
+        return this.#effects(command, moment);
       case "grant-lease":
         this.locks.grant(command, moment);
         return OK;
@@ -233,6 +242,18 @@ export class StoreModel {
     if (cause !== undefined) return { status: "aborted", branch, failedAt: refusedAt, cause };
     if (branch === "then") return { status: "committed", results };
     return { status: "conflict", failedAt, current: before[failedAt], results };
+  }
+
+  #effects({ reads, operations, outcome }: KvCommand<"effects">, moment: Moment): CallResult {
+    for (const read of reads) {
+      const current = readOf(read.key, this.at(read.key, moment.index)?.value);
+      if (!deepEqual(read, current)) return { status: "again" };
+    }
+    const { failedAt, cause } = this.#operateAll(operations, moment);
+    const refused = operations[failedAt];
+    if (refused === undefined || cause === undefined) return { status: "ended", outcome };
+    const reason = refusalOf(refused, cause.status).replace("tx.", "");
+    return { status: "aborted", isFull: cause.status === "full", reason };
   }
 
   /** Executes operations, unless one of them fails. Tries them on a copy first, because this model cannot undo them. */
