@@ -207,9 +207,12 @@ test.each([
   expect(citationsOf(name).filter(({ number }) => !known.includes(number))).toEqual([]);
 });
 
-test("a test cites each rule in test/kv/RULES.md", () => {
-  const cited = new Set(citationsOf("store rules?").map(({ number }) => number));
-  expect(rulesIn("test/kv/RULES.md").filter((number) => !cited.has(number))).toEqual([]);
+test.each([
+  ["test/kv/RULES.md", "store rules?"],
+  ["test/embedding/RULES.md", "embedding rules?"],
+])("a test cites each rule in %s", (list, name) => {
+  const cited = new Set(citationsOf(name).map(({ number }) => number));
+  expect(rulesIn(list).filter((number) => !cited.has(number))).toEqual([]);
 });
 
 test("all tests that test/core/RULES.md names exist", () => {
