@@ -7,6 +7,7 @@ import { memoryTables } from "../../src/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";
+import { ledgerOptions } from "./ledger.ts";
 import type { KvOperation } from "./operation.ts";
 import { KvWorkload } from "./workload.ts";
 
@@ -22,7 +23,7 @@ export function kvApplicationOf(
   return {
     member: ({ slot, clock, store }) => {
       const tables = store === undefined ? memoryTables() : durableTables(store, clock);
-      return storeOfBuild(formatVersionOf(slot), { clock, tables });
+      return storeOfBuild(formatVersionOf(slot), { clock, tables, ...ledgerOptions(slot, clock) });
     },
     workload: (world) => new KvWorkload(world),
     checks: (ghost, schedule) => new KvChecks(ghost, allowsLeases(schedule)),

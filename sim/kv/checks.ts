@@ -8,6 +8,7 @@ import { checkWitness } from "../history/witness.ts";
 import { ClientChecks } from "./client-checks.ts";
 import { JobChecks } from "./job-checks.ts";
 import { LeaseChecks } from "./lease-checks.ts";
+import { LedgerChecks } from "./ledger-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { ProgramChecks } from "./program-checks.ts";
@@ -19,6 +20,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #leases: LeaseChecks;
   readonly #jobs: JobChecks;
   readonly #programs: ProgramChecks;
+  readonly #ledger: LedgerChecks;
   readonly #hasSimilarClocks: boolean;
 
   /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. */
@@ -29,6 +31,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#leases = new LeaseChecks(ghost);
     this.#jobs = new JobChecks(ghost, this.#machines);
     this.#programs = new ProgramChecks(ghost, this.#machines, hasSimilarClocks);
+    this.#ledger = new LedgerChecks(ghost, this.#machines);
     this.#hasSimilarClocks = hasSimilarClocks;
   }
 
@@ -38,6 +41,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
 
   onCommit(): void {
     this.#clients.onCommit();
+    this.#ledger.onCommit();
     if (this.#hasSimilarClocks) this.#leases.onCommit();
   }
 
@@ -51,12 +55,14 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
 
   onInvoke(operation: KvOperation): void {
     this.#clients.onInvoke(operation);
+    this.#ledger.onInvoke(operation);
   }
 
   onReturn(operation: KvOperation): void {
     this.#clients.onReturn(operation);
     this.#leases.onReturn(operation);
     this.#programs.onReturn(operation);
+    this.#ledger.onReturn(operation);
     if (this.#hasSimilarClocks) this.#jobs.checkClaim(operation);
   }
 

@@ -5,6 +5,7 @@ import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../history/history.ts";
+import { LEDGER_PREFIX } from "./ledger.ts";
 import type { KvOperation } from "./operation.ts";
 import { isForRandomCommands } from "./random-command.ts";
 
@@ -47,7 +48,9 @@ export function goldenCommand(
 ): GoldenCommand | undefined {
   const key = command !== undefined && "key" in command ? command.key : undefined;
   // The keys of elections and services begin with an underscore.
-  const isOther = key !== undefined && (isForRandomCommands(key) || key.startsWith("_"));
+  const isOther =
+    key !== undefined &&
+    (isForRandomCommands(key) || key.startsWith("_") || key.startsWith(LEDGER_PREFIX));
   const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }
@@ -62,6 +65,7 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
     case "cache":
     case "elect":
     case "register":
+    case "ledger":
       return undefined;
     case "get":
       return { op: "get", key };

@@ -69,7 +69,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
   const isTiny = profile === "tiny" || (profile !== "calm" && rng("tiny").chance(250_000));
   const raft = drawRaft(rng("raft"), profile, isTiny);
   const clients = drawClients(rng("clients"), nodes, profile);
-  const operations = withPrograms(
+  const withoutLedgers = withPrograms(
     rng("programs"),
     inBursts(
       rng("bursts"),
@@ -83,6 +83,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
       ),
     ),
   );
+  const operations = withLedgers(rng("ledgers"), withoutLedgers);
   const state = drawState(rng("state"), profile, nodes);
   // With a state on disk, a member's own snapshots have no chunks.
   const hasLongSnapshots =
@@ -304,7 +305,8 @@ function withPrograms(
   rng: Rng,
   operations: readonly PlannedOperation[],
 ): readonly PlannedOperation[] {
-  const types = rng.shuffled([...PROGRAM_TYPES, "lock", "work"] as const);
+  const once = PROGRAM_TYPES.filter((type) => type !== "ledger");
+  const types = rng.shuffled([...once, "lock", "work"] as const);
   let groups = 0;
   let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];
   return operations.map((operation, at) => {
@@ -325,6 +327,23 @@ function withPrograms(
     const deadlineMs = Math.max(MIN_PROGRAM_MS, operation.deadlineMs);
     return program === undefined ? operation : { ...operation, ...program, deadlineMs };
   });
+}
+
+/** Replaces a few writes by programs that use a machine, in half of the seeds. They start in groups, so that they compete. */
+function withLedgers(
+  rng: Rng,
+  operations: readonly PlannedOperation[],
+): readonly PlannedOperation[] {
+  if (rng.chance(500_000)) return operations;
+  const writes = operations
+    .filter(({ type, bytes }) => (type === "put" || type === "append") && bytes === undefined)
+    .toSorted((left, right) => left.atMs - right.atMs);
+  const groups = Array.from({ length: rng.between(2, 4) }, () => {
+    const first = rng.below(writes.length);
+    return writes.slice(first, first + rng.between(1, 3));
+  });
+  const chosen = new Set(groups.flat());
+  return operations.map((each) => (chosen.has(each) ? { ...each, type: "ledger" } : each));
 }
 
 /** Makes a few writes large in some seeds, so that snapshots have several chunks and messages take longer. */

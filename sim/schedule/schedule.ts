@@ -170,6 +170,8 @@ export const OPERATION_TYPES = [
   "elect",
   /** A program that registers an instance of a service, and follows the others. */
   "register",
+  /** A program that calls the commands and queries of a machine, and writes its keys directly. */
+  "ledger",
 ] as const;
 export type OperationType = (typeof OPERATION_TYPES)[number];
 
@@ -182,6 +184,7 @@ export const PROGRAM_TYPES = [
   "cache",
   "elect",
   "register",
+  "ledger",
 ] as const;
 export type ProgramType = (typeof PROGRAM_TYPES)[number];
 
