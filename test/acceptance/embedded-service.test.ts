@@ -245,7 +245,7 @@ test("a command that throws, returns a promise, gets 20 MB or loops forever is r
   const calls: readonly [() => Promise<unknown>, RegExp][] = [
     [() => commands.throws(), /Cannot read properties of null/],
     [() => commands.waits(), /promise/],
-    [() => commands.stores("x".repeat(20_000_000)), /maximum/],
+    [() => commands.stores("x".repeat(20_000_000)), /argument 1 of faulty\.stores: .*\d{7}/],
     [() => commands.loops(), /loops.*\d+ ms/],
   ];
   for (const [call, message] of calls) {
