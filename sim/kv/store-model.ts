@@ -164,7 +164,7 @@ export class StoreModel {
     const { jobs, locks } = this;
     switch (command.type) {
       case "configure-queue":
-        jobs.queue(command.queue, moment).settings = command;
+        jobs.configure(command, moment);
         return OK;
       case "pause-queue": {
         const found = jobs.queues.find(({ name }) => name === command.queue);

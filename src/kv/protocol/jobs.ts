@@ -1,7 +1,8 @@
 /** The commands and queries for queues and workers. */
 
-import { integer, optional, trueOrFalse } from "../../util/check-options.ts";
-import { arrayOf, variants } from "../../codec/rules.ts";
+import { integer, NO_PROBLEMS, optional, trueOrFalse } from "../../util/check-options.ts";
+import type { Rule } from "../../util/check-options.ts";
+import { arrayOf, pack, unpack, variants } from "../../codec/rules.ts";
 import type { Fields, Variant } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
@@ -51,6 +52,24 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   timeoutMs: undefined,
 });
 
+/** Returns the rule for the change of a setting: `undefined` keeps its value, and `null` selects its default. */
+export function changeOf<Value>(rule: Rule<Value>): Rule<Value | null | undefined> {
+  const check: Rule = (name, value) => (value === null ? NO_PROBLEMS : rule(name, value));
+  return optional(
+    Object.assign(check, {
+      pack: (value: unknown) => (value === null ? null : pack(rule, value)),
+      unpack: (packed: unknown) => (packed === null ? null : unpack(rule, packed)),
+    }) as Rule<Value | null>,
+  );
+}
+
+const changeRules = Object.fromEntries(
+  Object.entries<Rule>(settingsRules).map(([name, rule]) => [name, changeOf(rule)]),
+) as { readonly [Name in keyof QueueSettings]-?: Rule<QueueSettings[Name] | null | undefined> };
+
+/** Changes of the settings of a queue. */
+export type SettingsChanges = Fields<typeof changeRules>;
+
 /** The number of a claim. If the worker does not have it any more, its end has no effect. */
 const claim = integer(1);
 const reason = textUpTo(MAX_REASON_LENGTH);
@@ -74,9 +93,9 @@ const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
 export type JobEnd = Variant<typeof endTypes>;
 
 export const jobCommands = {
-  /** Replaces the settings of a queue. */
+  /** Changes the settings of a queue that are given. */
   "configure-queue": command({
-    fields: { queue: queueRule, ...settingsRules },
+    fields: { queue: queueRule, ...changeRules },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "use-reserve",
   }),

@@ -6,12 +6,11 @@ import type { Rules } from "../../../util/check-options.ts";
 import type { Scope } from "../../../util/scope.ts";
 import { cronRule } from "../../protocol/cron.ts";
 import { queueRule } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import type { ClientLeases } from "../leases.ts";
-import { listDeadLetters } from "../lists.ts";
+import { listDeadLetters, listSchedules } from "../lists.ts";
 import type { TransactionWrites } from "../transactions.ts";
 import { reasonFrom } from "./attempt.ts";
-import type { KvJob } from "./attempt.ts";
+import type { JobAttempt, KvJob } from "./attempt.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { KvQueue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
@@ -144,14 +143,22 @@ class RunningCron {
     const { maxAttempts, backoff, timeoutMs } = this.#definition;
     const { signal } = this.#scope;
     // The schedule skips occurrences. This limit also holds for jobs that are added by hand.
-    const maxRunning = overlap === "allow" ? undefined : 1;
+    const maxRunning = overlap === "allow" ? await this.#limitWithOverlap() : 1;
     await this.#queue.configure({ maxAttempts, backoff, timeoutMs, maxRunning }, { signal });
     const schedule = { cron, timeZone, overlap, catchUpMs, queue: this.#queue.name, signal };
     await setSchedule(this.#leases.calls, name, schedule);
   }
 
+  /** Removes the limit of an earlier declaration without overlap, but keeps one that `configure` has set. */
+  async #limitWithOverlap(): Promise<null | undefined> {
+    const all = await listSchedules(this.#leases.calls, { signal: this.#scope.signal });
+    const found = all.find(({ name }) => name === this.#definition.name);
+    return found?.overlap === "skip" ? null : undefined;
+  }
+
   async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
-    const { name, handler, maxAttempts = DEFAULT_SETTINGS.maxAttempts } = this.#definition;
+    const { name, handler } = this.#definition;
+    const { maxAttempts } = (job as JobAttempt).job;
     const { id, attempt, signal } = job;
     // If this fails, the next occurrence tries again.
     if (attempt === 1) this.#deleteOldDeadLetters().catch(() => undefined);

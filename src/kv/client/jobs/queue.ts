@@ -17,7 +17,7 @@ import {
 } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
+import { changeOf, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { Events } from "../events.ts";
@@ -35,25 +35,26 @@ import type {
 } from "../../protocol/new-jobs.ts";
 import { Worker } from "./worker.ts";
 
-/** The settings of a queue. */
+/** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
 export interface QueueOptions {
   /** Number of failed attempts after which a job becomes a dead letter, from 1 to 1,000. Default 5. */
-  readonly maxAttempts?: number | undefined;
+  readonly maxAttempts?: number | null | undefined;
   /** The time until a job that has failed runs again. */
   readonly backoff?:
     | {
         /** Time in milliseconds after the first failed attempt. It doubles with each further one. Default 1,000. */
-        readonly baseMs?: number | undefined;
-        /** Maximum time in milliseconds. Default 3,600,000 (an hour). */
-        readonly maxMs?: number | undefined;
+        readonly baseMs?: number | null | undefined;
+        /** Maximum time in milliseconds. Default 3,600,000 (an hour). A higher `baseMs` raises it, unless both are given. */
+        readonly maxMs?: number | null | undefined;
       }
+    | null
     | undefined;
   /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
-  readonly maxRunning?: number | undefined;
+  readonly maxRunning?: number | null | undefined;
   /** Maximum number of jobs that start within a second. Default: no limit. */
-  readonly maxPerSecond?: number | undefined;
+  readonly maxPerSecond?: number | null | undefined;
   /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: number | null | undefined;
 }
 
 /** Options for `enqueue`. */
@@ -127,13 +128,16 @@ const NO_JOBS: KvQueueStatus = {
   isPaused: false,
 };
 
-const backoffRules = { baseMs: settingsRules.baseMs, maxMs: settingsRules.maxMs };
+const backoffRules = {
+  baseMs: changeOf(settingsRules.baseMs),
+  maxMs: changeOf(settingsRules.maxMs),
+};
 export const queueRules: Rules<keyof QueueOptions> = {
-  maxAttempts: settingsRules.maxAttempts,
-  backoff: group(backoffRules),
-  maxRunning: settingsRules.maxRunning,
-  maxPerSecond: settingsRules.maxPerSecond,
-  timeoutMs: settingsRules.timeoutMs,
+  maxAttempts: changeOf(settingsRules.maxAttempts),
+  backoff: changeOf(group(backoffRules)),
+  maxRunning: changeOf(settingsRules.maxRunning),
+  maxPerSecond: changeOf(settingsRules.maxPerSecond),
+  timeoutMs: changeOf(settingsRules.timeoutMs),
 };
 const enqueueRules = { ...callRules, ...jobRules };
 export const workRules: Rules<keyof WorkOptions> = {
@@ -160,21 +164,12 @@ export class KvQueue<Data = unknown> {
     this.#ids = ids;
   }
 
-  /** Replaces all settings of the queue. Settings that are not given get their defaults. Every process can call this: the last call wins. */
+  /** Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
-    const { maxAttempts, backoff, maxRunning, maxPerSecond, timeoutMs } = settings;
-    const command = {
-      type: "configure-queue",
-      queue: this.name,
-      maxAttempts: maxAttempts ?? DEFAULT_SETTINGS.maxAttempts,
-      baseMs: backoff?.baseMs ?? DEFAULT_SETTINGS.baseMs,
-      maxMs: backoff?.maxMs ?? DEFAULT_SETTINGS.maxMs,
-      maxRunning: maxRunning ?? DEFAULT_SETTINGS.maxRunning,
-      maxPerSecond,
-      timeoutMs,
-    } as const;
-    await this.#calls.call(command, options);
+    const { backoff, ...others } = settings;
+    const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
+    await this.#calls.call({ type: "configure-queue", queue: this.name, ...changes }, options);
   }
 
   /**

@@ -6,7 +6,6 @@
 import type { Table } from "../../../interfaces/tables.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { ADDED, DEAD, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
 import type { OperationResult } from "../../protocol/results.ts";
@@ -23,6 +22,7 @@ import { DeadLetters } from "./dead-letters.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
 import { JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
 import type { Job, Queue, Successor } from "./records.ts";
+import { changeSettings } from "./settings.ts";
 import { Workers } from "./workers.ts";
 import type { ReleasedJob } from "./workers.ts";
 
@@ -99,7 +99,7 @@ export class Jobs {
       },
       "configure-queue": (command, moment) => {
         const { type: _, queue, ...settings } = command;
-        Object.assign(this.#openQueue(queue, moment), DEFAULT_SETTINGS, settings);
+        changeSettings(this.#openQueue(queue, moment), settings);
         return OK;
       },
       "pause-queue": ({ queue, isPaused }, moment) => {
