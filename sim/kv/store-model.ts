@@ -198,7 +198,7 @@ export class StoreModel {
           ends: command.ends.map((end) => this.#end(command, end, moment)),
         };
       case "redrive":
-        return { status: "redriven", count: jobs.redrive(command.queue, command.id, moment) };
+        return this.#redrive(command, moment);
       case "delete-job":
         return { status: jobs.delete(command.queue, command.id, moment), previous: undefined };
       case "delete-dead-letters":
@@ -207,6 +207,13 @@ export class StoreModel {
         jobs.subscribe(command);
         return OK;
     }
+  }
+
+  /** Redrives all of them at once, because the model never has 1,000. */
+  #redrive({ queue, id, after = 0, until }: KvCommand<"redrive">, moment: Moment): KvResult {
+    const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
+    const count = this.jobs.redrive(queue, id, moment, { after, until: end });
+    return { status: "redriven", count, after: end, until: end };
   }
 
   /** Deletes all of them at once, because the model never has 1,000. */

@@ -144,7 +144,12 @@ const EXAMPLES: {
     ],
   ],
   leave: [[{ type: "leave", ...worker }, "00 93 a56c65617665 0502"]],
-  redrive: [[{ type: "redrive", queue: "q", id: "i" }, "00 93 a772656472697665 a171a169"]],
+  redrive: [
+    [
+      { type: "redrive", queue: "q", id: "i", after: 7, until: 9 },
+      "00 95 a772656472697665 a171a1690709",
+    ],
+  ],
   "delete-job": [
     [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
   ],

@@ -136,10 +136,15 @@ export const jobCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Runs the dead letters with this id again, or all of them, except for those whose id another job uses. The result is their number. */
+  /** Runs the dead letters with this id again, or all of them, except for those whose id another job uses. It works in parts, like `delete-dead-letters`. */
   redrive: command({
-    fields: { queue: queueRule, id: optional(jobIdRule) },
-    result: resultOf<{ readonly status: "redriven"; readonly count: number }>(),
+    fields: {
+      queue: queueRule,
+      id: optional(jobIdRule),
+      after: optional(integer(0)),
+      until: optional(integer(0)),
+    },
+    result: resultOf<{ readonly status: "redriven" } & Omit<Deletion, "status" | "kept">>(),
     whenDiskIsFull: "accept",
   }),
   /** Deletes the jobs and dead letters with an id. */
@@ -149,7 +154,7 @@ export const jobCommands = {
     whenDiskIsFull: "accept",
   }),
   /**
-   * Deletes the oldest dead letters after a position. Each command handles at most 1,000. The result says how to continue. Other jobs with
+   * Deletes the oldest dead letters after a position. Each command handles at most 1,000, or about 1 MiB. The result says how to continue. Other jobs with
    * the same ids remain.
    */
   "delete-dead-letters": command({

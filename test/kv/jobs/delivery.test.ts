@@ -44,10 +44,10 @@ test("store rule 29: a job that fails too often becomes a dead letter, and can r
   expect(await store.jobs()).toEqual([]);
 
   const redrive = { type: "redrive", queue: "q", id: "a" } as const;
-  expect(await store.store.apply(redrive)).toEqual({ status: "redriven", count: 1 });
+  expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 1 });
   expect(await store.dead()).toEqual([]);
   expect(await store.claimed(worker)).toMatchObject([{ id: "a", claim: 3, attempt: 1, key: "k" }]);
-  expect(await store.store.apply(redrive)).toEqual({ status: "redriven", count: 0 });
+  expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
 test("a snapshot with a dead letter can be restored, whatever the wall clock of its worker said", async () => {

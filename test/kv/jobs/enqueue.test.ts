@@ -69,7 +69,7 @@ test("store rule 42: a job can enqueue itself again, also when its last attempt 
   expect(await store.claimed(worker)).toMatchObject([{ id: "a", data: "2" }]);
   // The id belongs to a job, so its dead letter stays.
   const redrive = { type: "redrive", queue: "q", id: undefined } as const;
-  expect(await store.store.apply(redrive)).toEqual({ status: "redriven", count: 0 });
+  expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
 test("store rule 43: a transaction that is not committed enqueues nothing", async () => {

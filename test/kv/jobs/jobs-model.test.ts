@@ -79,7 +79,16 @@ const action = fc.oneof(
     }),
   },
   { weight: 2, arbitrary: fc.record({ type: of("record"), at, back: fc.nat(4) }) },
-  { weight: 1, arbitrary: fc.record({ type: of("redrive"), queue, id: option(id) }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("redrive"),
+      queue,
+      id: option(id),
+      after: option(fc.nat(2)),
+      until: option(fc.nat(6)),
+    }),
+  },
   { weight: 1, arbitrary: fc.record({ type: of("delete-job"), queue, id }) },
   {
     weight: 1,

@@ -262,7 +262,7 @@ test("the reason of a failed job has the causes of its error, and the event has 
   await clock.advance(1_000);
   unsubscribe("quorate:job", onEvent);
   expect(found).toEqual(expect.arrayContaining([errors["fetch"], errors["object"]]));
-  const letters = await world.members.store.jobs.deadLetters.find("q", undefined);
+  const { found: letters } = await world.members.store.jobs.deadLetters.between("q", 0, Infinity);
   expect(Object.fromEntries(letters.map(([, { id, reason }]) => [id, reason]))).toEqual({
     fetch: "fetch failed: ::1 refuses, 127.0.0.1 refuses",
     cycle: "again",

@@ -244,19 +244,28 @@ export class KvQueue<Data = unknown> {
 
   /**
    * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
-   * there is another job with its id.
+   * there is another job with its id. Jobs that die during the call, also for the second time, remain dead letters.
+   *
+   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be running already.
    */
   async redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
     checkOptions(options, { ...callRules, id: anything });
     const { id, ...rest } = options;
-    return (await this.#calls.call({ type: "redrive", queue: this.name, id }, rest)).result.count;
+    const command = { type: "redrive", queue: this.name, id } as const;
+    let [count, after] = [0, 0];
+    for (let until: number | undefined; until === undefined || after < until;) {
+      const { result } = await this.#calls.call({ ...command, after, until }, rest);
+      count += result.count;
+      ({ after, until } = result);
+    }
+    return count;
   }
 
   /**
    * Deletes all dead letters that the queue has now. If sagas are among them, steps may have started that were not undone. So they remain,
    * unless `sagas` is true. Then these steps are never undone. Other jobs with the same ids also remain.
    *
-   * The time limit is for each 1,000 dead letters. If the call rejects, some may be deleted already.
+   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be deleted already.
    */
   async deleteDeadLetters(
     options: CallOptions & { readonly sagas?: boolean | undefined } = {},

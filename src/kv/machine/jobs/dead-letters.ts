@@ -9,16 +9,26 @@ import type { Job, Queue } from "./records.ts";
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
 export const MAX_ANSWER_LENGTH: number = 256 * 1024;
 
-/** Maximum number of dead letters that `between` returns. All members must have the same. */
-const MAX_BETWEEN = 1_000;
+/** Maximum number of jobs that one command redrives or deletes, and total length of their texts. All members must have the same. */
+export const PART = { jobs: 1_000, length: 1_048_576 } as const;
 
 /** Number of digits of every safe integer, with leading zeros. */
 const NUMBER_DIGITS = 16;
 
+/** A dead letter with its key, which is for `delete`. */
+type Found = readonly [letterKey: string, letter: DeadLetter];
+
+/** Dead letters that one command can handle, the oldest first. There may be more of them if `last` is lower than the requested end. */
+interface Part {
+  readonly found: readonly Found[];
+  /** The position up to which the search has come. */
+  readonly last: number;
+}
+
 export class DeadLetters {
   readonly #letters: Table<DeadLetter>;
-  /** For each id that dead letters have, their number. */
-  readonly #ids: Table<number>;
+  /** For each id that dead letters have, their positions, the oldest first. */
+  readonly #ids: Table<readonly number[]>;
 
   constructor(tables: Tables) {
     this.#letters = tables.table("dead-letters", plainCodec());
@@ -37,52 +47,60 @@ export class DeadLetters {
     queue.deaths += 1;
     const letter = { id, data, key, priority, reason, attempt, progress, isUndoing, diedAt };
     this.#letters.set(letterKey(queue.name, queue.deaths), letter);
-    this.#ids.set(jobKey, (this.#ids.get(jobKey) ?? 0) + 1);
+    this.#ids.set(jobKey, [...(this.#ids.get(jobKey) ?? []), queue.deaths]);
   }
 
-  /** Returns all dead letters of a queue, or those with an id, the oldest first. The keys are for `delete`. */
-  async find(
-    queue: string,
-    id: string | undefined,
-  ): Promise<readonly (readonly [letterKey: string, letter: DeadLetter])[]> {
-    const found: (readonly [string, DeadLetter])[] = [];
-    if (id !== undefined && !this.has(keyOfJob(queue, id))) return found;
-    for await (const entry of this.#letters.range(numbersAfter(queue, 0)))
-      if (id === undefined || entry[1].id === id) found.push(entry);
-    return found;
+  /** Returns the latest dead letter with this id. */
+  latest(queue: string, id: string): DeadLetter | undefined {
+    const position = this.#ids.get(keyOfJob(queue, id))?.at(-1);
+    return position === undefined ? undefined : this.#letters.get(letterKey(queue, position));
   }
 
-  /**
-   * Returns the dead letters of a queue after a position, up to another one, the oldest first. If there are too many, `last` is the position of
-   * the last one that is returned.
-   */
-  async between(
-    queue: string,
-    after: number,
-    until: number,
-  ): Promise<{
-    readonly found: readonly (readonly [letterKey: string, letter: DeadLetter])[];
-    readonly last: number;
-  }> {
-    const found: (readonly [string, DeadLetter])[] = [];
-    let last = after;
-    for await (const entry of this.#letters.range(numbersAfter(queue, after))) {
+  /** Returns the first dead letters of a queue after a position, up to another one. With `id`, returns only those that have it. */
+  async between(queue: string, after: number, until: number, id?: string): Promise<Part> {
+    const found: Found[] = [];
+    let [last, length] = [after, 0];
+    const all =
+      id === undefined
+        ? this.#letters.range(numbersAfter(queue, after))
+        : this.#withId(queue, id, after);
+    for await (const entry of all) {
       const position = positionOf(entry[0]);
       if (position > until) break;
-      if (found.length === MAX_BETWEEN) return { found, last };
+      if (found.length === PART.jobs || length >= PART.length) return { found, last };
       found.push(entry);
+      length += lengthOfJob(entry[1]);
       last = position;
     }
     return { found, last: until };
   }
 
+  *#withId(queue: string, id: string, after: number): Generator<Found> {
+    for (const position of this.#ids.get(keyOfJob(queue, id)) ?? []) {
+      const key = letterKey(queue, position);
+      const letter = position > after ? this.#letters.get(key) : undefined;
+      if (letter !== undefined) yield [key, letter];
+    }
+  }
+
   delete(queue: Queue, key: string, { id }: DeadLetter): void {
     const jobKey = keyOfJob(queue.name, id);
-    const others = (this.#ids.get(jobKey) ?? 0) - 1;
-    if (others > 0) this.#ids.set(jobKey, others);
+    const deleted = positionOf(key);
+    const others = (this.#ids.get(jobKey) ?? []).filter((position) => position !== deleted);
+    if (others.length > 0) this.#ids.set(jobKey, others);
     else this.#ids.delete(jobKey);
     this.#letters.delete(key);
     queue.dead -= 1;
+  }
+
+  /** Deletes all dead letters with this id, without reading them. */
+  deleteAll(queue: Queue, id: string): void {
+    const jobKey = keyOfJob(queue.name, id);
+    const positions = this.#ids.get(jobKey);
+    if (positions === undefined) return;
+    for (const position of positions) this.#letters.delete(letterKey(queue.name, position));
+    this.#ids.delete(jobKey);
+    queue.dead -= positions.length;
   }
 
   /** Returns the dead letters after a position. `deaths`: number of jobs that have become dead letters in this queue. */

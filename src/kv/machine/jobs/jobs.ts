@@ -307,11 +307,13 @@ export class Jobs {
   }
 
   async #redrive(
-    { queue: name, id }: KvCommand<"redrive">,
+    { queue: name, id, after = 0, until }: KvCommand<"redrive">,
     moment: Moment,
   ): Promise<ResultOf<"redrive">> {
     let count = 0;
-    for (const [letterKey, letter] of await this.deadLetters.find(name, id)) {
+    const end = until ?? this.records.queues.get(name)?.deaths ?? 0;
+    const { found, last } = await this.deadLetters.between(name, after, end, id);
+    for (const [letterKey, letter] of found) {
       const jobKey = keyOfJob(name, letter.id);
       if (this.records.jobs.get(jobKey) !== undefined) continue;
       const queue = this.#openQueue(name, moment);
@@ -320,19 +322,15 @@ export class Jobs {
       this.#add(queue, jobKey, job, moment.time, moment);
       count += 1;
     }
-    return { status: "redriven", count };
+    return { status: "redriven", count, after: last, until: end };
   }
 
-  async #delete(
-    { queue: name, id }: KvCommand<"delete-job">,
-    moment: Moment,
-  ): Promise<ResultOf<"delete-job">> {
-    const letters = await this.deadLetters.find(name, id);
+  #delete({ queue: name, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
     const jobKey = keyOfJob(name, id);
     const job = this.records.jobs.open(jobKey);
-    if (job === undefined && letters.length === 0) return NOT_FOUND;
+    if (job === undefined && !this.deadLetters.has(jobKey)) return NOT_FOUND;
     const queue = this.#openQueue(name, moment);
-    for (const [letterKey, letter] of letters) this.deadLetters.delete(queue, letterKey, letter);
+    this.deadLetters.deleteAll(queue, id);
     if (job === undefined) return OK;
     if (job.hasSuccessor) {
       job.hasSuccessor = false;
