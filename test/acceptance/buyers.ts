@@ -55,7 +55,8 @@ export class Buyers {
     const holds = new Map<string, Readonly<Record<string, unknown>>>();
     for (const seat of new Set(this.#purchases.map((purchase) => purchase.seat))) {
       const { status, body } = await ask(this.ports[0] ?? 0, `/seats/${seat}`);
-      if (status !== 404) holds.set(seat, body);
+      assert(status === 200 || status === 404, `cannot read ${seat}: ${JSON.stringify(body)}`);
+      if (status === 200) holds.set(seat, body);
     }
     const wrong = this.#purchases.filter(({ seat, user, result }) => {
       const owner = holds.get(seat)?.["user"];

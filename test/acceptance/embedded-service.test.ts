@@ -98,13 +98,16 @@ async function localKeys(client: KvClient): Promise<readonly unknown[]> {
 
 test("instances that block their event loops for 3 s every 6 s cause no election, lose no lock, and run each report once", async () => {
   const service = await Service.prepare();
+  // The instances block at different times. Otherwise, no follower would miss its leader.
   service.add(`
     const held = await db.lock(\`process \${process.pid}\`).acquire({ timeoutMs: 60_000 });
     held.signal.addEventListener("abort", () => console.log("the lock is lost"));
-    setInterval(() => {
+    const block = () => {
       for (const end = performance.now() + 3_000; performance.now() < end; );
       console.log("was blocked");
-    }, 6_000);`);
+    };
+    const offsetMs = (Number(process.env.PORT) % 3) * 2_000;
+    void setTimeout(6_000 - ((Date.now() + offsetMs) % 6_000)).then(() => setInterval(block, 6_000));`);
   const instances = await service.start(0, 1, 2);
   const client = service.client(0);
   const { id, currentTerm } = await client.waitForLeader();
