@@ -79,6 +79,7 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     data,
     key,
     priority,
+    group: job.group,
     state,
     at,
     attempt,

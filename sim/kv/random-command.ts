@@ -216,6 +216,7 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
     "dead",
     "undone",
     "returned",
+    "postponed",
   ] as const);
   switch (type) {
     case "done":
@@ -224,6 +225,8 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
       return { claim, type, reason: "r" };
     case "dead":
       return { claim, type, reason: "r", isFinal: rng.chance(500_000) };
+    case "postponed":
+      return { claim, type, delayMs: rng.pick([0, 300]) };
     case "undone":
     case "returned":
       return { claim, type };
@@ -247,6 +250,7 @@ function randomJob(rng: Rng): JobOperation {
     ...job,
     key,
     priority: rng.pick(PRIORITIES),
+    group: rng.pick([undefined, "g", "h"]),
     ...timing,
   };
 }

@@ -98,10 +98,10 @@ const EXAMPLES: {
   release: [[{ type: "release", name: "l", ...worker }, "00 94 a772656c65617365 a16c0502"]],
   enqueue: [
     [
-      { ...enqueue, key: "k", priority: "high", delayMs: 300 },
-      "00 98 a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000",
+      { ...enqueue, key: "k", priority: "high", delayMs: 300, group: "g" },
+      "00 99 a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000a167",
     ],
-    [{ ...enqueue, at: 5 }, "00 98 a7656e7175657565 a171a169a27b7dd40000d40000d4000005"],
+    [{ ...enqueue, at: 5 }, "00 99 a7656e7175657565 a171a169a27b7dd40000d40000d4000005d40000"],
   ],
   publish: [
     [{ type: "publish", topic: "t", id: "i", data: "1" }, "00 94 a77075626c697368 a174a169a131"],
@@ -247,6 +247,7 @@ const fullEnqueue = {
   priority: undefined,
   delayMs: undefined,
   at: undefined,
+  group: undefined,
 };
 const transaction = { type: "transaction", when: [], then: [], else: [] };
 const done = (count: number) => ({

@@ -54,6 +54,8 @@ export const jobOperations = {
       delayMs: optional(integer(0, MAX_DELAY_MS)),
       /** The moment at which the job becomes due, in milliseconds since 1970. Excludes `delayMs`. */
       at: optional(integer(0)),
+      /** Groups take turns. */
+      group: optional(jobIdRule),
     },
     problem: problemOfTime,
     result: resultOf<Bare<"added" | "updated" | "dead" | "full">>(),

@@ -85,6 +85,8 @@ const endTypes = {
   undone: { claim },
   /** The job runs again, and the attempt does not count. */
   returned: { claim },
+  /** The job runs again after a time in milliseconds, and keeps its key. The attempt does not count. */
+  postponed: { claim, delayMs: integer(0, MAX_DELAY_MS) },
 };
 
 const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
@@ -261,6 +263,7 @@ export interface DeadLetter {
   readonly data: string;
   readonly key: string | undefined;
   readonly priority: JobPriority;
+  readonly group: string | undefined;
   readonly reason: string;
   /** Number of attempts. */
   readonly attempt: number;

@@ -62,6 +62,11 @@ export interface JobOptions {
   readonly id?: string | undefined;
   /** Jobs with the same key run one at a time, in the order in which they became due. */
   readonly key?: string | undefined;
+  /**
+   * The owner of the job, such as a customer. Groups take turns, so one with many jobs does not keep the others waiting. Jobs of a group can run
+   * at the same time. All jobs without a group count as one group.
+   */
+  readonly group?: string | undefined;
   /** Jobs with a higher priority run first, but every eighth job is the one that has waited longest. Default `"normal"`. */
   readonly priority?: JobPriority | undefined;
   /** Time in milliseconds until the job is due, up to 100 years. */
@@ -99,6 +104,7 @@ export type KvJobOperation = KvEnqueue | KvPublish;
 export const jobRules: Rules<keyof JobOptions> = {
   id: anything,
   key: anything,
+  group: anything,
   priority: anything,
   delayMs: anything,
   at: anything,
@@ -126,8 +132,8 @@ export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next"
   const data = jsonFrom("data", operation.data);
   const id = operation.id ?? ids.next();
   if (operation.type === "publish") return { ...operation, id, data };
-  const { type, queue, key, priority, delayMs } = operation;
-  return { type, queue, id, data, key, priority, delayMs, at: timeOf(operation.at) };
+  const { type, queue, key, group, priority, delayMs } = operation;
+  return { type, queue, id, data, key, group, priority, delayMs, at: timeOf(operation.at) };
 }
 
 function timeOf(at: unknown): number | undefined {

@@ -25,6 +25,7 @@ const enqueue = fc.record({
   id,
   data,
   key: fc.constantFrom(undefined, undefined, "k", "l"),
+  group: fc.constantFrom(undefined, "g", "h"),
   priority: fc.constantFrom("high", "normal", "normal", "low"),
   delayMs: fc.constantFrom(undefined, undefined, undefined, 0, 1, 500, 3_000),
 });
@@ -41,6 +42,7 @@ const end = fc.oneof(
   { weight: 8, arbitrary: fc.record({ type: of("failed"), reason }) },
   { weight: 2, arbitrary: fc.record({ type: of("dead"), reason, isFinal: fc.boolean() }) },
   { weight: 2, arbitrary: fc.record({ type: fc.constantFrom("undone", "returned") }) },
+  { weight: 2, arbitrary: fc.record({ type: of("postponed"), delayMs: fc.constantFrom(0, 700) }) },
 );
 const action = fc.oneof(
   { weight: 12, arbitrary: enqueue },
@@ -213,6 +215,7 @@ class Run {
         data: "3",
         priority,
         key,
+        group: [undefined, "g", "h", "i", "g"][(job * count) % 5],
       };
     });
   }

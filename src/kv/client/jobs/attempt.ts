@@ -4,8 +4,9 @@ import { channel } from "node:diagnostics_channel";
 import { isNativeError } from "node:util/types";
 import { messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
-import { format, isObject } from "../../../util/check-options.ts";
+import { format, integer, isObject, throwIfInvalid } from "../../../util/check-options.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
+import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
@@ -25,10 +26,16 @@ export interface KvJob<Data = unknown> {
    */
   readonly signal: AbortSignal;
   /**
-   * Makes the job a dead letter when the handler has returned: it does not run again. The writes of the handler have no effect. Reasons are
+   * Makes the job a dead letter when the handler has returned or thrown: it does not run again. The writes of the handler have no effect. Reasons are
    * cut after 1,000 characters.
    */
   deadLetter(reason: string): void;
+  /**
+   * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked for
+   * a pause. This attempt does not count, later jobs with the same key keep waiting, and the writes of the handler have no effect. Throws
+   * `RAFT_INVALID_OPTION`.
+   */
+  retryAfter(delayMs: number): void;
 }
 
 /** Processes a job. The job is done when the function has returned, and runs again if it throws an error. */
@@ -65,7 +72,7 @@ export class JobAttempt implements KvJob {
   /** Only created if the handler reads `signal`. */
   #ending: AbortController | undefined;
   #data: { readonly parsed: unknown } | undefined;
-  /** The end of the attempt if the handler returns. Default: the job is done. */
+  /** The end of the attempt that the handler has chosen. It also counts if the handler throws an error afterwards. */
   #end: JobEnd | undefined;
   #hasHandlerEnded = false;
   /** Ends the time of the handler. */
@@ -105,6 +112,12 @@ export class JobAttempt implements KvJob {
   /** If the attempt has recorded progress, this is undone before, unless `isFinal` is set. */
   deadLetter(reason: string, isFinal: boolean = false): void {
     this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
+  }
+
+  retryAfter(delayMs: number): void {
+    const rounded = Number.isFinite(delayMs) ? Math.ceil(delayMs) : delayMs;
+    throwIfInvalid(integer(0, MAX_DELAY_MS)("the delay of retryAfter", rounded));
+    this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
   }
 
   /** The job ends when the handler has returned, because its progress was undone. */
@@ -154,8 +167,9 @@ export class JobAttempt implements KvJob {
       if (reason?.code !== "RAFT_TIMEOUT") return { claim, type: "returned" };
       return { claim, type: "failed", reason: reason.message };
     }
+    if (this.#end !== undefined) return this.#end;
     if ("error" in outcome) return { claim, type: "failed", reason: reasonFrom(outcome.error) };
-    return this.#end ?? { claim, type: "done", operations };
+    return { claim, type: "done", operations };
   }
 
   /** Returns what has become of the attempt. `result` is the answer of the members to `end`. */
@@ -216,6 +230,8 @@ export interface KvJobEvent {
      * The worker has stopped, or has lost the job before the members confirmed its end. The job runs again, unless its end had reached them.
      */
     | "lost"
+    /** The handler has called `retryAfter`. The job runs again. */
+    | "postponed"
     /** All steps of the saga were undone. */
     | "undone"
     /** The job is a dead letter now. */

@@ -166,8 +166,9 @@ class RunningCron {
     const time = id.startsWith(`${name}/`) ? Date.parse(id.slice(name.length + 1)) : NaN;
     const scheduledAt = new Date(time || this.#leases.settings.clock.wallTime());
     const deadLetter = (reason: string): void => job.deadLetter(reason);
+    const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
     try {
-      return await handler({ id, attempt, signal, scheduledAt, deadLetter }, tx);
+      return await handler({ id, attempt, signal, scheduledAt, deadLetter, retryAfter }, tx);
     } catch (error) {
       const occurrence = `for ${scheduledAt.toISOString()} (attempt ${attempt} of ${maxAttempts})`;
       if (!this.#scope.hasEnded) this.#warn(`has failed ${occurrence}: ${reasonFrom(error)}`);

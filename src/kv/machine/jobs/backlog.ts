@@ -1,27 +1,25 @@
 /** The jobs of all queues that do not run: they are delayed, wait for another job with the same key, or can start. */
 
-import { PRIORITIES } from "../../protocol/job-operations.ts";
-import type { JobPriority } from "../../protocol/job-operations.ts";
 import type { Deadline, Deadlines } from "../deadlines.ts";
 import { appendTo, removeFrom } from "../linked-records.ts";
-import type { LinkedList, Relink } from "../linked-records.ts";
+import type { Relink } from "../linked-records.ts";
+import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
 import type { Job, JobRecords, Queue } from "./records.ts";
-
-/** One of so many jobs that a queue starts is the one that is ready for the longest time, whatever its priority. */
-const OLDEST_EVERY = 8;
 
 /** Number of digits of every safe integer, with leading zeros. */
 const ORDER_DIGITS = 16;
 
 export class Backlog {
   readonly #records: JobRecords;
+  readonly #ready: ReadyJobs;
   readonly #deadlines: Deadlines;
   readonly #appointments: Deadlines;
 
   /** `deadlines` have cluster times, and `appointments` those of the wall clock. */
   constructor(records: JobRecords, deadlines: Deadlines, appointments: Deadlines) {
     this.#records = records;
+    this.#ready = new ReadyJobs(records);
     this.#deadlines = deadlines;
     this.#appointments = appointments;
   }
@@ -63,17 +61,13 @@ export class Backlog {
       this.#records.keys.add(key, { first: undefined, last: undefined });
       job.holdsKey = true;
     }
-    this.#makeReady(queue, jobKey, job);
+    this.#ready.add(queue, jobKey, job);
   }
 
   /** Removes the job that starts next, and returns its key. Returns `undefined` if no job can start. */
   take(queue: Queue): string | undefined {
-    const isForOldest = queue.started % OLDEST_EVERY === OLDEST_EVERY - 1;
-    const list = isForOldest ? this.#oldest(queue) : queue.ready.find(hasJobs);
-    const jobKey = list?.first;
-    if (list === undefined || jobKey === undefined) return undefined;
-    removeFrom(list, jobKey, this.#records.jobs.linked(jobKey), this.#relink);
-    queue.waiting -= 1;
+    const jobKey = this.#ready.take(queue);
+    if (jobKey !== undefined) queue.waiting -= 1;
     return jobKey;
   }
 
@@ -84,11 +78,10 @@ export class Backlog {
       queue.delayed -= 1;
       return;
     }
-    const list =
-      job.state === "blocked"
-        ? this.#records.keys.linked(keyOfJob(job.queue, job.key ?? ""))
-        : readyList(queue, job.priority);
-    removeFrom(list, jobKey, job, this.#relink);
+    if (job.state === "blocked") {
+      const blocked = this.#records.keys.linked(keyOfJob(job.queue, job.key ?? ""));
+      removeFrom(blocked, jobKey, job, this.#relink);
+    } else this.#ready.remove(queue, jobKey, job);
     queue.waiting -= 1;
   }
 
@@ -102,44 +95,16 @@ export class Backlog {
     const job = this.#records.jobs.linked(next);
     removeFrom(blocked, next, job, this.#relink);
     job.holdsKey = true;
-    this.#makeReady(queue, next, job);
+    this.#ready.add(queue, next, job);
   }
 
   #deadlinesOf({ at }: Job): Deadlines {
     return at === undefined ? this.#deadlines : this.#appointments;
   }
 
-  #makeReady(queue: Queue, jobKey: string, job: Job): void {
-    job.state = "ready";
-    job.order = queue.order += 1;
-    const { previous, next } = appendTo(readyList(queue, job.priority), jobKey, this.#relink);
-    job.previous = previous;
-    job.next = next;
-  }
-
-  /** Returns the list that begins with the job that became ready first. */
-  #oldest(queue: Queue): LinkedList | undefined {
-    const orderOf = ({ first = "" }: LinkedList): number =>
-      this.#records.jobs.get(first)?.order ?? 0;
-    return queue.ready
-      .filter(hasJobs)
-      .toSorted((left, right) => orderOf(left) - orderOf(right))
-      .at(0);
-  }
-
   readonly #relink: Relink = (jobKey, link, neighbour) => {
     this.#records.jobs.linked(jobKey)[link] = neighbour;
   };
-}
-
-function readyList(queue: Queue, priority: JobPriority): LinkedList {
-  const list = queue.ready[PRIORITIES.indexOf(priority)];
-  if (list === undefined) throw new RangeError(`unknown priority ${priority}`);
-  return list;
-}
-
-function hasJobs({ first }: LinkedList): boolean {
-  return first !== undefined;
 }
 
 /** The deadlines of jobs that become due at the same time are in the order in which the jobs were added. */

@@ -46,7 +46,7 @@ export class DeadLetters {
     queue.dead += 1;
     queue.deaths += 1;
     const letter = { id, data, key, priority, reason, attempt, progress, isUndoing, diedAt };
-    this.#letters.set(letterKey(queue.name, queue.deaths), letter);
+    this.#letters.set(letterKey(queue.name, queue.deaths), { ...letter, group: job.group });
     this.#ids.set(jobKey, [...(this.#ids.get(jobKey) ?? []), queue.deaths]);
   }
 

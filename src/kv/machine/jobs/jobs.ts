@@ -191,7 +191,7 @@ export class Jobs {
       this.#add(queue, jobKey, newJob(operation), dueAt, moment);
     } else {
       this.records.jobs.linked(jobKey).hasSuccessor = true;
-      this.#successors.set(jobKey, { data, key, priority, dueAt, at });
+      this.#successors.set(jobKey, { data, key, priority, group: operation.group, dueAt, at });
       queue.waiting += 1;
     }
     return ADDED;
@@ -267,6 +267,9 @@ export class Jobs {
       case "dead":
         this.#bury(released, { reason: end.reason, isFinal: end.isFinal, holder }, moment);
         break;
+      case "postponed":
+        this.#postpone(released, timeAfter(moment, end.delayMs));
+        break;
       case "returned":
         this.#return(released, moment);
     }
@@ -279,6 +282,13 @@ export class Jobs {
     job.attempt -= 1;
     this.#touched.add(queue.name);
     this.#backlog.add(queue, jobKey, job, time);
+  }
+
+  /** Delays a job until a cluster time. Its attempt does not count. */
+  #postpone({ queue, jobKey }: ReleasedJob, until: number): void {
+    const job = this.records.jobs.linked(jobKey);
+    job.attempt -= 1;
+    this.#backlog.delay(queue, jobKey, job, until);
   }
 
   #fail(released: ReleasedJob, failure: Failure, moment: Moment): void {

@@ -12,10 +12,12 @@ import type { Pace } from "./pace.ts";
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
+const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
+
 /** A queue. It exists from the first command that names it. */
 export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   /** For each priority, the jobs that can start now. */
-  readonly ready: readonly LinkedList[];
+  readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
   readonly free: string[];
   /** Number of jobs that were added or became ready since the queue exists. */
@@ -28,6 +30,20 @@ export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   wakeAt: number;
 }
 
+/** Jobs that can start, and have the same priority and group. */
+export interface Lane extends LinkedList {
+  /** The lane of a priority that has jobs and the lowest turn starts the next job. */
+  turn: number;
+}
+
+/** The jobs of a priority that can start. The level itself is the lane of those without a group. */
+export interface Level extends Lane {
+  /** The lanes of the groups, in the order of their turns. */
+  readonly groups: LinkedList;
+  /** The highest turn so far. */
+  turns: number;
+}
+
 /** A job that has not ended. */
 export interface Job extends Links {
   readonly queue: string;
@@ -35,6 +51,7 @@ export interface Job extends Links {
   data: string;
   readonly key: string | undefined;
   readonly priority: JobPriority;
+  readonly group: string | undefined;
   /** "blocked": the job is due, but another job holds its key. */
   state: "delayed" | "blocked" | "ready" | "running";
   /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
@@ -60,6 +77,7 @@ export interface Successor {
   readonly data: string;
   readonly key: string | undefined;
   readonly priority: JobPriority;
+  readonly group: string | undefined;
   /** Cluster time in milliseconds at which the job becomes due, unless it is an appointment. */
   readonly dueAt: number;
   readonly at: number | undefined;
@@ -86,7 +104,7 @@ export function keyOfWorker({ lease, request }: WorkerId): string {
 
 /** Returns a job that is not in any list yet. */
 export function newJob(
-  { queue, id, data, key, priority = "normal", at }: Omit<EnqueueOperation, "type">,
+  { queue, id, data, key, priority = "normal", group, at }: Omit<EnqueueOperation, "type">,
   progress?: string,
   isUndoing: boolean = false,
 ): Job {
@@ -96,6 +114,7 @@ export function newJob(
     data,
     key,
     priority,
+    group,
     state: "ready",
     time: 0,
     at,
@@ -123,7 +142,7 @@ export function newQueue(name: string, time: number): Queue {
     dead: 0,
     finished: 0,
     undone: 0,
-    ready: PRIORITIES.map(() => ({ first: undefined, last: undefined })),
+    ready: PRIORITIES.map(() => ({ ...NO_RECORDS, turn: 0, groups: { ...NO_RECORDS }, turns: 0 })),
     free: [],
     order: 0,
     highestId: "",
@@ -140,17 +159,20 @@ export class JobRecords {
   readonly workers: Drafts<Worker>;
   /** For each key of a job that is held, the jobs that wait for it. */
   readonly keys: Drafts<LinkedList>;
+  /** The lanes of the groups that have jobs which can start. */
+  readonly groups: Drafts<Lane & Links>;
 
   constructor(tables: UndoableTables) {
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
     this.jobs = tables.drafts("jobs", plainCodec<Job>());
     this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
     this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
+    this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
   }
 }
 
 function copyOfQueue(queue: Queue): Queue {
-  const ready = queue.ready.map(({ first, last }) => ({ first, last }));
+  const ready = queue.ready.map((level) => ({ ...level, groups: { ...level.groups } }));
   return { ...queue, ready, free: queue.free.slice(), starts: queue.starts.slice() };
 }
 

@@ -7,6 +7,7 @@ import type { Deadlines } from "../deadlines.ts";
 import type { Leases } from "../leases.ts";
 import type { Backlog } from "./backlog.ts";
 import { nextStart, onStart } from "./pace.ts";
+import { hasJobs } from "./ready.ts";
 import { keyOfWorker } from "./records.ts";
 import type { JobRecords, Queue, Worker } from "./records.ts";
 
@@ -89,7 +90,7 @@ export class Workers {
 
   /** Starts jobs as long as there are jobs, free workers, and no limit of the queue is reached. */
   assign(queue: Queue, time: number): void {
-    while (queue.free.length > 0 && queue.ready.some(({ first }) => first !== undefined)) {
+    while (queue.free.length > 0 && queue.ready.some(hasJobs)) {
       const startAt = nextStart(queue, time);
       if (startAt > time) return this.#wake(queue, startAt);
       this.#start(queue, time);

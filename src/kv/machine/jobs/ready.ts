@@ -1,0 +1,127 @@
+/**
+ * The jobs that can start, and their order. Each priority has a lane for each group, and one for the jobs without a group. Its lanes take turns.
+ * Each step takes constant time, and a job without a group needs no record but that of its queue.
+ */
+
+import { PRIORITIES } from "../../protocol/job-operations.ts";
+import { appendTo, removeFrom } from "../linked-records.ts";
+import type { Relink } from "../linked-records.ts";
+import type { Job, JobRecords, Lane, Level, Queue } from "./records.ts";
+
+/** One of so many jobs that a queue starts is from the priority whose next job is ready for the longest time. */
+const OLDEST_EVERY = 8;
+
+export class ReadyJobs {
+  readonly #records: JobRecords;
+
+  constructor(records: JobRecords) {
+    this.#records = records;
+  }
+
+  /** Adds a job at the end of its lane. If the lane was empty, its turn is after those of all others. */
+  add(queue: Queue, jobKey: string, job: Job): void {
+    job.state = "ready";
+    job.order = queue.order += 1;
+    const lane = this.#laneOf(queue, job);
+    if (lane.first === undefined) this.#lineUp(queue, job, lane);
+    const { previous, next } = appendTo(lane, jobKey, this.#relinkJob);
+    job.previous = previous;
+    job.next = next;
+  }
+
+  /** Removes the job that starts next, and returns its key. Returns `undefined` if there is none. */
+  take(queue: Queue): string | undefined {
+    const isForOldest = queue.started % OLDEST_EVERY === OLDEST_EVERY - 1;
+    const level = isForOldest ? this.#oldest(queue) : queue.ready.find(hasJobs);
+    const jobKey = level && this.#nextOf(level);
+    if (jobKey === undefined) return undefined;
+    const job = this.#records.jobs.linked(jobKey);
+    const lane = this.remove(queue, jobKey, job);
+    if (lane.first !== undefined) {
+      this.#leaveLine(queue, job);
+      this.#lineUp(queue, job, lane);
+    }
+    return jobKey;
+  }
+
+  /** Removes a job, and returns its lane. The lane keeps its turn if it has other jobs. */
+  remove(queue: Queue, jobKey: string, job: Job): Lane {
+    const lane = this.#laneOf(queue, job);
+    removeFrom(lane, jobKey, job, this.#relinkJob);
+    if (lane.first === undefined && job.group !== undefined) {
+      this.#leaveLine(queue, job);
+      this.#records.groups.delete(keyOfGroup(job));
+    }
+    return lane;
+  }
+
+  /** Returns the lane of a job. Creates that of a group if it has none. */
+  #laneOf(queue: Queue, job: Job): Lane {
+    if (job.group === undefined) return levelOf(queue, job);
+    const key = keyOfGroup(job);
+    const found = this.#records.groups.open(key);
+    if (found !== undefined) return found;
+    const group = {
+      first: undefined,
+      last: undefined,
+      turn: 0,
+      previous: undefined,
+      next: undefined,
+    };
+    this.#records.groups.add(key, group);
+    return group;
+  }
+
+  /** Gives the lane of a job the last turn. */
+  #lineUp(queue: Queue, job: Job, lane: Lane): void {
+    const level = levelOf(queue, job);
+    lane.turn = level.turns += 1;
+    if (job.group === undefined) return;
+    Object.assign(lane, appendTo(level.groups, keyOfGroup(job), this.#relinkGroup));
+  }
+
+  #leaveLine(queue: Queue, job: Job): void {
+    if (job.group === undefined) return;
+    const key = keyOfGroup(job);
+    removeFrom(levelOf(queue, job).groups, key, this.#records.groups.read(key), this.#relinkGroup);
+  }
+
+  /** Returns the key of the first job in the lane whose turn it is. */
+  #nextOf(level: Level): string | undefined {
+    if (level.groups.first === undefined) return level.first;
+    const group = this.#records.groups.read(level.groups.first);
+    return level.first !== undefined && level.turn < group.turn ? level.first : group.first;
+  }
+
+  #oldest(queue: Queue): Level | undefined {
+    const orderOf = (level: Level): number =>
+      this.#records.jobs.get(this.#nextOf(level) ?? "")?.order ?? 0;
+    return queue.ready
+      .filter(hasJobs)
+      .toSorted((left, right) => orderOf(left) - orderOf(right))
+      .at(0);
+  }
+
+  readonly #relinkJob: Relink = (jobKey, link, neighbour) => {
+    this.#records.jobs.linked(jobKey)[link] = neighbour;
+  };
+
+  readonly #relinkGroup: Relink = (key, link, neighbour) => {
+    this.#records.groups.linked(key)[link] = neighbour;
+  };
+}
+
+/** Returns whether a job of this priority can start. */
+export function hasJobs({ first, groups }: Level): boolean {
+  return first !== undefined || groups.first !== undefined;
+}
+
+function levelOf(queue: Queue, { priority }: Job): Level {
+  const level = queue.ready[PRIORITIES.indexOf(priority)];
+  if (level === undefined) throw new RangeError(`unknown priority ${priority}`);
+  return level;
+}
+
+function keyOfGroup({ queue, priority, group }: Job): string {
+  return `${queue}\0${priority}\0${group}`;
+}

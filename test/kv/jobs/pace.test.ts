@@ -1,0 +1,110 @@
+/** Tests of groups, of `retryAfter` and of rate limits. */
+
+import { expect, onTestFinished, test } from "vitest";
+import { QueueStore } from "../support/queue-store.ts";
+import { WorkerWorld } from "../support/workers.ts";
+
+/** Runs jobs one at a time. Returns their ids. */
+async function runJobs(store: QueueStore, count: number): Promise<readonly string[]> {
+  const worker = await store.worker({ concurrency: 1 });
+  const order: string[] = [];
+  for (let claim = 1; claim <= count; claim += 1) {
+    order.push(...(await store.running(worker)));
+    await store.done(worker, claim);
+  }
+  return order;
+}
+
+function newWorld(): WorkerWorld {
+  const world = new WorkerWorld();
+  onTestFinished(() => world.end());
+  return world;
+}
+
+test("store rule 81: a group with 600 jobs does not keep the job of another group waiting (bullmq#303)", async () => {
+  const store = new QueueStore();
+  for (let job = 0; job < 600; job += 1) await store.enqueue(`a${job}`, { group: "a" });
+  await store.enqueue("b0", { group: "b" });
+  expect(await runJobs(store, 4)).toEqual(["a0", "b0", "a1", "a2"]);
+});
+
+test("store rule 81: jobs without a group take turns like one group, and priorities and keys still count", async () => {
+  const store = new QueueStore();
+  for (const id of ["x0", "x1", "x2"]) await store.enqueue(id);
+  for (const id of ["a0", "a1"]) await store.enqueue(id, { group: "a", key: "k" });
+  await store.enqueue("b0", { group: "b", key: "k" });
+  await store.enqueue("high", { group: "a", priority: "high" });
+  expect(await runJobs(store, 7)).toEqual(["high", "x0", "a0", "x1", "a1", "x2", "b0"]);
+});
+
+test("store rule 81: jobs of a group run in parallel, and a redriven job keeps its group", async () => {
+  const store = new QueueStore();
+  const worker = await store.worker();
+  for (const id of ["b0", "b1"]) await store.enqueue(id, { group: "b" });
+  expect(await store.running(worker)).toEqual(["b0", "b1"]);
+  await store.done(worker, 1);
+  await store.finish(worker, { claim: 2, type: "dead", reason: "r", isFinal: false });
+  await store.store.apply({ type: "leave", ...worker });
+  for (const id of ["x0", "x1"]) await store.enqueue(id);
+  await store.store.apply({ type: "redrive", queue: "q", id: "b1" });
+  expect(await runJobs(store, 3)).toEqual(["x0", "b1", "x1"]);
+});
+
+test("store rule 81: a group leaves no record when its last ready job has started or was deleted", async () => {
+  const store = new QueueStore();
+  const hasGroup = async (): Promise<boolean> => {
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of store.store.machine.snapshot()) chunks.push(chunk);
+    return Buffer.concat(chunks).includes("q\0normal\0customer");
+  };
+  for (const id of ["a", "b", "c"]) await store.enqueue(id, { group: `customer ${id}` });
+  expect(await hasGroup()).toBe(true);
+  await store.store.apply({ type: "delete-job", queue: "q", id: "b" });
+  expect(await runJobs(store, 2)).toEqual(["a", "c"]);
+  expect(await hasGroup()).toBe(false);
+});
+
+test("store rule 82: a postponed job keeps its key and its attempts, and other jobs go on (bull#1546)", async () => {
+  const store = new QueueStore();
+  await store.configure({ maxAttempts: 1 });
+  const worker = await store.worker({ concurrency: 1 });
+  for (const id of ["a", "b"]) await store.enqueue(id, { key: "k" });
+  await store.enqueue("other");
+  await store.finish(worker, { claim: 1, type: "postponed", delayMs: 2_000 });
+  expect(await store.running(worker)).toEqual(["other"]);
+  await store.done(worker, 2);
+  await store.pass(2_000);
+  expect(await store.running(worker)).toEqual([]);
+  await store.pass(1);
+  expect(await store.claimed(worker)).toMatchObject([{ id: "a", attempt: 1 }]);
+});
+
+test("store rule 82: retryAfter discards the writes of the handler, and also counts if the handler throws afterwards", async () => {
+  const world = newWorld();
+  await world.configure({ maxAttempts: 1 });
+  const times: number[] = [];
+  world.work((job, tx) => {
+    times.push(world.clock.now());
+    tx.increment("runs");
+    if (times.length < 3) job.retryAfter(1_999.5);
+    if (times.length === 2) throw new Error("too many requests");
+  });
+  await world.enqueue("a");
+  await world.clock.advance(3_900);
+  expect(times).toHaveLength(2);
+  await world.clock.advance(500);
+  const ends = world.events.filter((event) => !event.startsWith("started"));
+  expect(ends).toEqual(["postponed a 1", "postponed a 1", "done a 1"]);
+  expect(Number(world.valueOf("runs"))).toBe(1);
+});
+
+test.each([-1, Number.NaN, Infinity, "2"])(
+  "retryAfter(%o) fails the attempt with a clear reason",
+  async (delayMs) => {
+    const world = newWorld();
+    world.work((job) => job.retryAfter(delayMs as number));
+    await world.enqueue("a");
+    await world.clock.advance(100);
+    expect(world.events.at(-1)).toMatch("failed a 1 the delay of retryAfter must be");
+  },
+);
