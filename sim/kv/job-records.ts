@@ -89,6 +89,7 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     holdsKey: isFirst && key !== undefined,
     hasSuccessor: successor !== undefined,
     worker: worker && nameOf(worker),
+    withdrawal: job.withdrawal,
   };
 }
 

@@ -170,7 +170,7 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
     case "redrive":
       return { type: "redrive", queue, id: rng.chance(500_000) ? undefined : randomId(rng) };
     case "delete-job":
-      return { type: "delete-job", queue, id: randomId(rng) };
+      return { type: rng.pick(["delete-job", "cancel-job"] as const), queue, id: randomId(rng) };
     case "delete-dead-letters":
       return {
         type: "delete-dead-letters",

@@ -188,7 +188,7 @@ export class StoreModel {
         return OK;
       case "record": {
         const job = jobs.claimed(command, command.claim);
-        if (job === undefined) return LOST;
+        if (job === undefined || job.withdrawal !== undefined) return LOST;
         job.progress = command.progress;
         return OK;
       }
@@ -199,6 +199,8 @@ export class StoreModel {
         };
       case "redrive":
         return this.#redrive(command, moment);
+      case "cancel-job":
+        return { status: jobs.cancel(command.queue, command.id, moment), previous: undefined };
       case "delete-job":
         return { status: jobs.delete(command.queue, command.id, moment), previous: undefined };
       case "delete-dead-letters":
@@ -233,7 +235,8 @@ export class StoreModel {
   }
 
   #end(worker: WorkerId, end: JobEnd, moment: Moment): EndResult {
-    const isClaimed = this.jobs.claimed(worker, end.claim) !== undefined;
+    const job = this.jobs.claimed(worker, end.claim);
+    const isClaimed = job !== undefined && job.withdrawal === undefined;
     const operations = end.type === "done" && isClaimed ? end.operations : [];
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];

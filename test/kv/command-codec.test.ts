@@ -150,6 +150,9 @@ const EXAMPLES: {
       "00 95 a772656472697665 a171a1690709",
     ],
   ],
+  "cancel-job": [
+    [{ type: "cancel-job", queue: "q", id: "i" }, "00 93 aa63616e63656c2d6a6f62 a171a169"],
+  ],
   "delete-job": [
     [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
   ],

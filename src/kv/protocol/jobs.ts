@@ -149,7 +149,13 @@ export const jobCommands = {
     result: resultOf<{ readonly status: "redriven" } & Omit<Deletion, "status" | "kept">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Deletes the jobs and dead letters with an id. */
+  /** Cancels the jobs with an id. A running one keeps its claim until its worker ends it. Recorded progress is undone. */
+  "cancel-job": command({
+    fields: { queue: queueRule, id: jobIdRule },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Deletes the jobs and dead letters with an id. A running job keeps its claim until its worker ends it. */
   "delete-job": command({
     fields: { queue: queueRule, id: jobIdRule },
     result: resultOf<Bare<"ok" | "not-found">>(),
@@ -187,7 +193,7 @@ export type WorkerId = Fields<typeof leaseRequest>;
 
 /** The result of one end in a `finish`. */
 export type EndResult =
-  /** "lost": the worker did not have this claim any more, so nothing has changed. */
+  /** "lost": the worker did not have this claim any more, or the job was cancelled or deleted. So its result has no effect. */
   | { readonly status: "ok" | "lost" }
   /** The job was done, but one of its operations was refused. Only the failed attempt has taken effect. */
   | { readonly status: "refused"; readonly reason: string };
@@ -213,9 +219,9 @@ const limit = integer(1, 1_000);
 export const jobQueries = {
   /**
    * Asks for the jobs that a worker has claimed after the highest claim that it knows, or 0. If there are none, the answer waits for the
-   * next one.
+   * next one, or until the worker must abort a job. `aborts` is the number in the previous answer.
    */
-  worker: { ...leaseRequest, after: integer(0) },
+  worker: { ...leaseRequest, after: integer(0), aborts: optional(integer(0)) },
   /** Asks for the dead letters of a queue, beginning after a position. */
   "dead-letters": {
     queue: queueRule,
@@ -254,6 +260,16 @@ export interface ClaimedJob {
   readonly isUndoing: boolean;
   /** Time in milliseconds after which the worker must end the attempt. */
   readonly timeoutMs: number | undefined;
+}
+
+/** The news for a worker. */
+export interface WorkerNews {
+  /** `undefined` if the worker does not exist. */
+  readonly jobs: readonly ClaimedJob[] | undefined;
+  /** The claims of the worker whose jobs were cancelled or deleted. */
+  readonly aborted?: readonly number[];
+  /** Number of such claims since the worker exists. */
+  readonly aborts?: number;
 }
 
 /** A job that has failed for the last time. */
@@ -324,8 +340,7 @@ interface JobList {
 }
 
 export type AnswerOfJobs =
-  /** `undefined` if the worker does not exist. */
-  | { readonly type: "worker"; readonly jobs: readonly ClaimedJob[] | undefined }
+  | ({ readonly type: "worker" } & WorkerNews)
   | ({ readonly type: "dead-letters" } & DeadLetterList)
   | { readonly type: "queues"; readonly queues: readonly QueueStatus[] }
   | ({ readonly type: "jobs" } & JobList)

@@ -377,7 +377,7 @@ test("a worker learns of its next job while its query waits, and that it is lost
   const asked = [store.query(query), store.query(query)];
   await store.enqueue("a");
   const jobs = [expect.objectContaining({ id: "a", claim: 1 }) as unknown];
-  expect(await Promise.all(asked)).toEqual([
+  expect(await Promise.all(asked)).toMatchObject([
     { type: "worker", jobs },
     { type: "worker", jobs },
   ]);

@@ -92,6 +92,7 @@ const action = fc.oneof(
     }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("delete-job"), queue, id }) },
+  { weight: 2, arbitrary: fc.record({ type: of("cancel-job"), queue, id }) },
   {
     weight: 1,
     arbitrary: fc.record({

@@ -40,6 +40,7 @@ test("store rule 35: a retry keeps its place, and a dead letter lets the next jo
   await store.fail(worker, 2);
   expect(await store.running(worker)).toEqual(["b"]);
   await store.store.apply({ type: "delete-job", queue: "q", id: "b" });
+  await store.done(worker, await store.claimOf(worker, "b"));
   expect(await store.running(worker)).toEqual(["c"]);
 });
 

@@ -297,9 +297,17 @@ export class KvQueue<Data = unknown> {
   }
 
   /**
-   * Deletes the job and the dead letters with this id. If the job is running, its result has no effect. The steps of a saga are not undone.
-   * Returns false if there is none.
+   * Cancels the job with this id. Returns false if there is none, or only a dead letter. The steps of a saga are undone.
+   *
+   * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler, but jobs with the same
+   * key or id do, for up to the `graceMs` of the worker. Until then, the job counts as running.
    */
+  async cancel(id: string, options?: CallOptions): Promise<boolean> {
+    const command = { type: "cancel-job", queue: this.name, id } as const;
+    return (await this.#calls.call(command, options)).result.status === "ok";
+  }
+
+  /** Like `cancel`, but also deletes the dead letters with this id, and does not undo the steps of a saga. */
   async delete(id: string, options?: CallOptions): Promise<boolean> {
     const { result } = await this.#calls.call(
       { type: "delete-job", queue: this.name, id },

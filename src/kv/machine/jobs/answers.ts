@@ -42,9 +42,10 @@ export class JobAnswers {
     switch (query.type) {
       case "worker": {
         const jobs = this.#claimedNow(query);
-        return jobs?.length === 0
+        const { aborted = [], aborts = 0 } = this.#records.workers.get(keyOfWorker(query)) ?? {};
+        return jobs?.length === 0 && aborts <= (query.aborts ?? aborts)
           ? this.#topics.wait(keyOfWorker(query))
-          : { type: "worker", jobs };
+          : { type: "worker", jobs, aborted, aborts };
       }
       case "dead-letters": {
         const deaths = this.#records.queues.get(query.queue)?.deaths ?? 0;

@@ -21,7 +21,7 @@ import { Backlog } from "./backlog.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
 import { JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
-import type { Job, Queue, Successor } from "./records.ts";
+import type { Job, Queue, Successor, Withdrawal } from "./records.ts";
 import { changeSettings } from "./settings.ts";
 import { Workers } from "./workers.ts";
 import type { ReleasedJob } from "./workers.ts";
@@ -46,6 +46,8 @@ interface Failure {
   /** The process that ran the job. */
   readonly holder: LeaseHolder | undefined;
 }
+
+const CANCELLED: Failure = { reason: "the job was cancelled", isFinal: false, holder: undefined };
 
 export class Jobs {
   readonly records: JobRecords;
@@ -119,6 +121,8 @@ export class Jobs {
         return OK;
       },
       redrive: (command, moment) => this.#redrive(command, moment),
+      "cancel-job": ({ queue, id }, moment) =>
+        this.withdraw(keyOfJob(queue, id), "cancelled", moment) ? OK : NOT_FOUND,
       "delete-job": (command, moment) => this.#delete(command, moment),
       "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
       subscribe: (command) => this.#subscribe(command),
@@ -128,6 +132,41 @@ export class Jobs {
   /** Returns whether there is a job with this id that has not ended. */
   has(queue: string, id: string): boolean {
     return this.records.jobs.get(keyOfJob(queue, id)) !== undefined;
+  }
+
+  /**
+   * Cancels or deletes a job, and deletes its successor. Returns false if there is none. A running job keeps its claim, its key and its id
+   * until its worker ends the claim or is lost, because its handler may still run.
+   */
+  withdraw(jobKey: string, how: Withdrawal, moment: Moment): boolean {
+    const job = this.records.jobs.open(jobKey);
+    if (job === undefined) return false;
+    const queue = this.#openQueue(job.queue, moment);
+    if (job.hasSuccessor) {
+      job.hasSuccessor = false;
+      this.#successors.delete(jobKey);
+      queue.waiting -= 1;
+    }
+    if (how === "cancelled" && job.isUndoing) return true;
+    if (job.worker !== undefined && job.withdrawal === undefined)
+      this.#workers.abort(job.worker, jobKey);
+    if (job.withdrawal !== "deleted") job.withdrawal = how;
+    if (job.worker !== undefined) return true;
+    this.#backlog.remove(queue, jobKey, job);
+    return this.#endWithdrawn({ queue, jobKey }, moment);
+  }
+
+  /** Ends a job that is in no list, if it was cancelled or deleted. Returns whether it was. */
+  #endWithdrawn(released: ReleasedJob, moment: Moment): boolean {
+    const job = this.records.jobs.linked(released.jobKey);
+    const { withdrawal } = job;
+    if (withdrawal === undefined) return false;
+    job.withdrawal = undefined;
+    this.#touched.add(job.queue);
+    if (withdrawal === "cancelled" && job.progress !== undefined)
+      this.#bury(released, CANCELLED, moment);
+    else this.#remove(released, moment);
+    return true;
   }
 
   /** Handles a deadline or an appointment that has passed. */
@@ -233,14 +272,22 @@ export class Jobs {
 
   #record({ claim, progress, ...worker }: KvCommand<"record">): ResultOf<"record"> {
     const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
-    if (jobKey === undefined) return LOST;
+    if (jobKey === undefined || this.#isWithdrawn(jobKey)) return LOST;
     this.records.jobs.linked(jobKey).progress = progress;
     return OK;
+  }
+
+  #isWithdrawn(jobKey: string): boolean {
+    return this.records.jobs.get(jobKey)?.withdrawal !== undefined;
   }
 
   #end(workerKey: string, end: JobEnd, moment: Moment, execute: Execute): EndResult {
     const jobKey = this.#workers.jobOf(workerKey, end.claim);
     if (jobKey === undefined) return LOST_CLAIM;
+    if (this.#isWithdrawn(jobKey)) {
+      this.#endWithdrawn(this.#workers.release(workerKey, jobKey), moment);
+      return LOST_CLAIM;
+    }
     // The operations save and discard records, so no record may be open.
     const reason =
       end.type === "done" && end.operations.length > 0
@@ -277,11 +324,13 @@ export class Jobs {
   }
 
   /** Adds a job again whose attempt does not count. */
-  #return({ queue, jobKey }: ReleasedJob, { time }: Moment): void {
+  #return(released: ReleasedJob, moment: Moment): void {
+    if (this.#endWithdrawn(released, moment)) return;
+    const { queue, jobKey } = released;
     const job = this.records.jobs.linked(jobKey);
     job.attempt -= 1;
     this.#touched.add(queue.name);
-    this.#backlog.add(queue, jobKey, job, time);
+    this.#backlog.add(queue, jobKey, job, moment.time);
   }
 
   /** Delays a job until a cluster time. Its attempt does not count. */
@@ -292,6 +341,7 @@ export class Jobs {
   }
 
   #fail(released: ReleasedJob, failure: Failure, moment: Moment): void {
+    if (this.#endWithdrawn(released, moment)) return;
     const { queue, jobKey } = released;
     const job = this.records.jobs.linked(jobKey);
     const { attempt } = job;
@@ -335,22 +385,11 @@ export class Jobs {
     return { status: "redriven", count, after: last, until: end };
   }
 
-  #delete({ queue: name, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
-    const jobKey = keyOfJob(name, id);
-    const job = this.records.jobs.open(jobKey);
-    if (job === undefined && !this.deadLetters.has(jobKey)) return NOT_FOUND;
-    const queue = this.#openQueue(name, moment);
-    this.deadLetters.deleteAll(queue, id);
-    if (job === undefined) return OK;
-    if (job.hasSuccessor) {
-      job.hasSuccessor = false;
-      this.#successors.delete(jobKey);
-      queue.waiting -= 1;
-    }
-    if (job.worker === undefined) this.#backlog.remove(queue, jobKey, job);
-    else this.#workers.release(job.worker, jobKey);
-    this.#remove({ queue, jobKey }, moment);
-    return OK;
+  #delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
+    const jobKey = keyOfJob(queue, id);
+    const isDead = this.deadLetters.has(jobKey);
+    if (isDead) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
+    return this.withdraw(jobKey, "deleted", moment) || isDead ? OK : NOT_FOUND;
   }
 
   async #deleteDeadLetters(

@@ -43,6 +43,8 @@ export interface Level extends Lane {
   /** The highest turn so far. */
   turns: number;
 }
+/** The ways to end a job from outside. Only the progress of a cancelled job is undone. */
+export type Withdrawal = "cancelled" | "deleted";
 
 /** A job that has not ended. */
 export interface Job extends Links {
@@ -70,6 +72,8 @@ export interface Job extends Links {
   isUndoing: boolean;
   /** Whether there is a further job with this id, which waits until this one has ended. */
   hasSuccessor: boolean;
+  /** Set if the job was cancelled or deleted while it runs. This takes effect when its claim ends. */
+  withdrawal: Withdrawal | undefined;
 }
 
 /** A job that waits until another one with the same id has ended. */
@@ -92,6 +96,10 @@ export interface Worker {
   readonly running: number[];
   /** The keys of these jobs, in the same order. */
   readonly jobs: string[];
+  /** Those of the claims whose jobs were cancelled or deleted. */
+  aborted: readonly number[];
+  /** Number of such claims so far. */
+  aborts: number;
 }
 
 export function keyOfJob(queue: string, id: string): string {
@@ -125,6 +133,7 @@ export function newJob(
     progress,
     isUndoing,
     hasSuccessor: false,
+    withdrawal: undefined,
     previous: undefined,
     next: undefined,
   };

@@ -50,7 +50,7 @@ export class Workers {
       const attached = leases.attachNew(lease, request, reference);
       if (attached !== "ok") return REFUSALS[attached];
       const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
-      this.#records.workers.add(workerKey, worker);
+      this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0 });
     } else if (known.queue !== queue) return REFUSED;
     this.#setConcurrency(workerKey, concurrency);
     return OK;
@@ -75,6 +75,14 @@ export class Workers {
     return worker?.jobs[worker.running.indexOf(claim)];
   }
 
+  /** Tells a worker to abort the handler of a job. The worker keeps the claim. */
+  abort(workerKey: string, jobKey: string): void {
+    const worker = this.#records.workers.linked(workerKey);
+    worker.aborted = [...worker.aborted, worker.running[worker.jobs.indexOf(jobKey)] ?? 0];
+    worker.aborts += 1;
+    this.#onChange(workerKey);
+  }
+
   /** Ends the claim of a worker on a job. */
   release(workerKey: string, jobKey: string): ReleasedJob {
     const worker = this.#records.workers.linked(workerKey);
@@ -82,7 +90,8 @@ export class Workers {
     const wasFull = !hasPlace(worker);
     const at = worker.jobs.indexOf(jobKey);
     worker.jobs.splice(at, 1);
-    worker.running.splice(at, 1);
+    const [claim] = worker.running.splice(at, 1);
+    if (worker.aborted.length > 0) worker.aborted = worker.aborted.filter((each) => each !== claim);
     if (wasFull && hasPlace(worker)) queue.free.push(workerKey);
     queue.running -= 1;
     return { queue, jobKey };
