@@ -44,7 +44,7 @@ export function jobRecordsOf(
 
 function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
   const { name, isPaused, starts, finishedAt, finished, undone, deaths } = queue;
-  const { maxAttempts, baseMs, maxMs, maxRunning, maxPerSecond, timeoutMs } = queue.settings;
+  const { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs } = queue.settings;
   const jobs = model.jobs.filter((job) => job.queue === name);
   const count = (...states: readonly string[]): number =>
     jobs.filter(({ state }) => states.includes(state)).length;
@@ -55,7 +55,7 @@ function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
     baseMs,
     maxMs,
     maxRunning,
-    maxPerSecond,
+    rateLimit,
     timeoutMs,
     isPaused,
     finishedAt,

@@ -2,6 +2,9 @@
 
 import { PRIORITIES } from "../../src/kv/protocol/job-operations.ts";
 import type { JobPriority } from "../../src/kv/protocol/job-operations.ts";
+import type { QueueSettings } from "../../src/kv/protocol/jobs.ts";
+
+type RateLimit = QueueSettings["rateLimit"];
 
 /** The properties of a job that decide its place. */
 interface Placed {
@@ -34,4 +37,28 @@ export function nextJob<Job extends Placed>(
   const next = PRIORITIES.flatMap((each) => ready.find(({ priority }) => priority === each) ?? []);
   if (queue.starts.length % 8 !== 7) return next[0];
   return next.toSorted((left, right) => left.order - right.order)[0];
+}
+
+/** Returns whether a rate limit forbids a further start. */
+export function isAtLimit(counted: readonly number[], limit: RateLimit, time: number): boolean {
+  return limit !== undefined && recent(counted, limit.perMs, time).length >= limit.max;
+}
+
+/** Adds a start. Earlier starts in the same 32nd of the window count from now on, too. */
+export function withStart(
+  counted: readonly number[],
+  limit: RateLimit,
+  time: number,
+): readonly number[] {
+  if (limit === undefined) return counted;
+  const starts = recent(counted, limit.perMs, time);
+  const partBegin = time - (time % Math.ceil(limit.perMs / 32));
+  const moved = starts.map((start) =>
+    start === starts.at(-1) && start >= partBegin ? time : start,
+  );
+  return [...moved, time];
+}
+
+function recent(counted: readonly number[], perMs: number, time: number): readonly number[] {
+  return counted.filter((start) => time - start < perMs + Math.min(100, perMs / 10));
 }

@@ -185,8 +185,9 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       return { type: "pause-queue", queue, isPaused: rng.chance(200_000) };
     case "configure-queue": {
       const maxRunning = rng.pick([1, 3, 100]);
-      const maxPerSecond = rng.pick([undefined, null, 2]);
-      const limits = { maxRunning, maxPerSecond, timeoutMs: undefined };
+      const rate = { max: rng.pick([2, 5]), perMs: rng.pick([300, 1_000]) };
+      const rateLimit = rng.pick([undefined, null, rate]);
+      const limits = { maxRunning, rateLimit, timeoutMs: undefined };
       const retries = { maxAttempts: rng.between(1, 3), baseMs: rng.pick([10, 200]), maxMs: 300 };
       return { type: "configure-queue", queue, ...retries, ...limits };
     }

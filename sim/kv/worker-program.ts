@@ -23,7 +23,7 @@ const SETTINGS = {
   maxAttempts: 3,
   backoff: { baseMs: 50, maxMs: 200 },
   maxRunning: 3,
-  maxPerSecond: 20,
+  rateLimit: { max: 8, perMs: 500 },
 } as const;
 
 /** The number at this key says how often a job was done. */

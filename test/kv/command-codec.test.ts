@@ -38,7 +38,7 @@ const settings = {
   baseMs: 1,
   maxMs: 2,
   maxRunning: 3,
-  maxPerSecond: 6,
+  rateLimit: { max: 6, perMs: 7 },
   timeoutMs: 4,
 };
 const schedule = {
@@ -109,7 +109,7 @@ const EXAMPLES: {
   "configure-queue": [
     [
       { type: "configure-queue", queue: "q", ...settings },
-      "00 98 af636f6e6669677572652d7175657565 a171050102030604",
+      "00 98 af636f6e6669677572652d7175657565 a1710501020392060704",
     ],
   ],
   "pause-queue": [

@@ -77,8 +77,8 @@ async function list(client: KvClient, queue: string): Promise<Output> {
     return [name, stateOf(each), ...counts];
   });
   const text = rows.length === 0 ? "There are no queues." : tableWithHeadings(QUEUE_HEADINGS, rows);
-  const json = queues.map(({ baseMs, maxMs, maxPerSecond, timeoutMs, ...each }) => {
-    const limits = { maxPerSecond: maxPerSecond ?? null, timeoutMs: timeoutMs ?? null };
+  const json = queues.map(({ baseMs, maxMs, rateLimit, timeoutMs, ...each }) => {
+    const limits = { rateLimit: rateLimit ?? null, timeoutMs: timeoutMs ?? null };
     return { ...each, ...limits, backoff: { baseMs, maxMs } };
   });
   return { text, json };
@@ -96,10 +96,13 @@ const QUEUE_HEADINGS = [
 ];
 
 /** Says why no job starts, or that jobs can start. */
-function stateOf({ isPaused, dead: deadLetters, running, freeWorkers }: KvListedQueue): string {
+function stateOf(queue: KvListedQueue): string {
+  const { isPaused, dead: deadLetters, running, freeWorkers, waiting, rateLimit } = queue;
   if (isPaused) return "paused";
   if (deadLetters >= MAX_DEAD_LETTERS) return "too many dead letters";
-  return running === 0 && freeWorkers === 0 ? "no workers" : "active";
+  if (running === 0 && freeWorkers === 0) return "no workers";
+  if (rateLimit === undefined || waiting === 0) return "active";
+  return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
 }
 
 function outputOfJobs(queue: string, all: readonly KvListedJob[]): Output {

@@ -2,7 +2,7 @@
 
 import { integer, NO_PROBLEMS, optional, trueOrFalse } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
-import { arrayOf, pack, unpack, variants } from "../../codec/rules.ts";
+import { arrayOf, fields, pack, unpack, variants } from "../../codec/rules.ts";
 import type { Fields, Variant } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
@@ -24,6 +24,8 @@ export const MAX_DEAD_LETTERS = 1_000;
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
 export const MAX_REASON_LENGTH = 1_000;
 
+export const rateRules = { max: integer(1), perMs: integer(1, MAX_DELAY_MS) };
+
 /** The rules of the settings of a queue. */
 export const settingsRules = {
   /** Number of failed attempts after which a job becomes a dead letter. */
@@ -33,8 +35,8 @@ export const settingsRules = {
   maxMs: integer(1, MAX_DELAY_MS),
   /** Maximum number of jobs that run at the same time. */
   maxRunning: integer(1, 10_000),
-  /** Maximum number of jobs that start within a second. By default, there is no maximum. */
-  maxPerSecond: optional(integer(1)),
+  /** At most `max` jobs start within any `perMs` milliseconds. By default, there is no limit. */
+  rateLimit: optional(fields(rateRules)),
   /** Time in milliseconds after which the worker ends an attempt. By default, there is no limit. */
   timeoutMs: optional(integer(1, MAX_DELAY_MS)),
 };
@@ -48,7 +50,7 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   baseMs: 1_000,
   maxMs: 3_600_000,
   maxRunning: 100,
-  maxPerSecond: undefined,
+  rateLimit: undefined,
   timeoutMs: undefined,
 });
 

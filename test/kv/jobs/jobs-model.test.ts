@@ -113,7 +113,10 @@ const action = fc.oneof(
       baseMs: fc.constantFrom(1, 1_000),
       maxMs: fc.constantFrom(undefined, null, 1, 1_500, 60_000),
       maxRunning: fc.constantFrom(1, 3, 12, 100),
-      maxPerSecond: fc.constantFrom(undefined, null, 1, 5),
+      rateLimit: fc.oneof(
+        fc.constantFrom(undefined, null),
+        fc.record({ max: fc.constantFrom(1, 5), perMs: fc.constantFrom(45, 1_000, 60_000) }),
+      ),
       timeoutMs: fc.constant(undefined),
     }),
   },

@@ -71,9 +71,9 @@ test("store rule 36: a queue runs at most maxRunning jobs, however many workers 
   expect(await counts()).toEqual([3, 3, 2]);
 });
 
-test("store rule 36: no second has more than maxPerSecond starts, and the queue continues without other commands", async () => {
+test("store rule 36: no second has more starts than the rate limit allows, and the queue continues without other commands", async () => {
   const store = new QueueStore();
-  await store.configure({ maxPerSecond: 7 });
+  await store.configure({ rateLimit: { max: 7, perMs: 1_000 } });
   const worker = await store.worker({ concurrency: 100 });
   // The first jobs start just before the end of a tenth of a second.
   await store.pass(99);

@@ -1,6 +1,9 @@
 /** Tests of groups, of `retryAfter` and of rate limits. */
 
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
+import { nextStart, onStart } from "../../../src/kv/machine/jobs/pace.ts";
+import { newQueue } from "../../../src/kv/machine/jobs/records.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { WorkerWorld } from "../support/workers.ts";
 
@@ -108,3 +111,49 @@ test.each([-1, Number.NaN, Infinity, "2"])(
     expect(world.events.at(-1)).toMatch("failed a 1 the delay of retryAfter must be");
   },
 );
+
+test("store rule 83: no window has more than max starts, a job does not wait much longer, and the state stays small", () => {
+  const limits = fc.record({
+    max: fc.integer({ min: 1, max: 150 }),
+    perMs: fc.constantFrom(1, 33, 1_000, 60_000, 86_400_000),
+  });
+  const gaps = fc.array(fc.constantFrom(0, 0, 0.001, 0.01, 0.02, 0.3), {
+    minLength: 300,
+    maxLength: 300,
+  });
+  fc.assert(
+    fc.property(limits, gaps, ({ max, perMs }, pauses) => {
+      const queue = { ...newQueue("q", 0), rateLimit: { max, perMs } };
+      const starts: number[] = [];
+      for (const pause of pauses) {
+        const readyAt = (starts.at(-1) ?? 0) + Math.floor(pause * perMs);
+        const time = Math.max(readyAt, nextStart(queue, readyAt));
+        const windowEnd = (starts.at(-max) ?? -Infinity) + perMs;
+        expect(time).toBeGreaterThan(windowEnd);
+        expect(time).toBeLessThanOrEqual(Math.max(readyAt, windowEnd + perMs / 32 + 100));
+        onStart(queue, time);
+        starts.push(time);
+        expect(queue.starts.length).toBeLessThan(40);
+      }
+    }),
+    { numRuns: 30 },
+  );
+});
+
+test("store rule 83: a change of the rate limit takes effect at once, and setting it again does not reset the count", async () => {
+  const store = new QueueStore();
+  const perDay = { max: 2, perMs: 86_400_000 };
+  await store.configure({ rateLimit: perDay });
+  const worker = await store.worker();
+  for (const id of ["a", "b", "c", "d", "e", "f"]) await store.enqueue(id);
+  await store.pass(5_000);
+  await store.configure({ rateLimit: perDay });
+  expect(await store.running(worker)).toHaveLength(2);
+  await store.configure({ rateLimit: { ...perDay, max: 3 } });
+  expect(await store.running(worker)).toHaveLength(3);
+  await store.pass(5_000);
+  await store.configure({ rateLimit: { max: 1, perMs: 1_000 } });
+  expect(await store.running(worker)).toHaveLength(4);
+  await store.store.apply({ type: "configure-queue", queue: "q", rateLimit: null });
+  expect(await store.running(worker)).toHaveLength(6);
+});

@@ -219,5 +219,5 @@ test("a queue that exceeds its limits, or runs two jobs with the same key, viola
   expect(problemWith({})).toBeUndefined();
   expect(problemWith({}, "k")).toContain("two jobs with the same key");
   expect(problemWith({ maxRunning: 1 })).toContain("runs 2 jobs");
-  expect(problemWith({ maxPerSecond: 1 })).toContain("has started 2 jobs");
+  expect(problemWith({ rateLimit: { max: 1, perMs: 60_000 } })).toContain("has started 2 jobs");
 });

@@ -17,7 +17,7 @@ import {
 } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
-import { changeOf, MAX_CONCURRENCY, settingsRules } from "../../protocol/jobs.ts";
+import { changeOf, MAX_CONCURRENCY, rateRules, settingsRules } from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { Events } from "../events.ts";
@@ -51,8 +51,11 @@ export interface QueueOptions {
     | undefined;
   /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
   readonly maxRunning?: number | null | undefined;
-  /** Maximum number of jobs that start within a second. Default: no limit. */
-  readonly maxPerSecond?: number | null | undefined;
+  /**
+   * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Starts from before the limit was set
+   * do not count. Default: no limit.
+   */
+  readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
   /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
   readonly timeoutMs?: number | null | undefined;
 }
@@ -136,7 +139,7 @@ export const queueRules: Rules<keyof QueueOptions> = {
   maxAttempts: changeOf(settingsRules.maxAttempts),
   backoff: changeOf(group(backoffRules)),
   maxRunning: changeOf(settingsRules.maxRunning),
-  maxPerSecond: changeOf(settingsRules.maxPerSecond),
+  rateLimit: changeOf(group(rateRules, ["max", "perMs"])),
   timeoutMs: changeOf(settingsRules.timeoutMs),
 };
 const enqueueRules = { ...callRules, ...jobRules };

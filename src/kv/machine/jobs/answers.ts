@@ -141,8 +141,8 @@ export function topicOfDeadLetters(queue: string): string {
 
 function statusOf(queue: Readonly<Queue>): QueueStatus {
   const { name, isPaused, waiting, delayed, running, dead, finished, undone, free } = queue;
-  const { maxAttempts, baseMs, maxMs, maxRunning, maxPerSecond, timeoutMs } = queue;
+  const { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs } = queue;
   const counts = { waiting, delayed, running, dead, finished, undone, freeWorkers: free.length };
-  const settings = { maxAttempts, baseMs, maxMs, maxRunning, maxPerSecond, timeoutMs };
+  const settings = { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs };
   return { name, isPaused, ...counts, ...settings };
 }

@@ -12,18 +12,21 @@ const DOUBLE_AFTER_MS = 1_000;
 const MAX_IDLE_MS = 60_000;
 const MAX_FAILURES = 10;
 
-/** Starts are counted in parts of a second. Eleven of them contain every second, no matter when it begins. */
-const PART_MS = 100;
-const PARTS = 11;
+/** Starts in the same part of the window of a rate limit are counted together. So the state is small, whatever the limit. */
+const PARTS = 32;
+
+/** Jobs reach their handlers with different delays. So a start counts a tenth longer than the window, but at most this much. */
+const MAX_MARGIN_MS = 100;
+
+/** A number of starts. All of them count as long as the latest one. */
+type Starts = readonly [latest: number, count: number];
 
 /** The starts and ends of a queue. Times are in milliseconds. */
 export interface Pace {
   /** Number of jobs that were started since the queue exists. */
   started: number;
-  /** Number of starts in each of the last parts of a second, the latest last. */
-  readonly starts: number[];
-  /** Number of the latest of these parts, counted since the cluster began. */
-  startsUntil: number;
+  /** The recent starts, the latest last. They are only noted while the queue has a rate limit. */
+  starts: readonly Starts[];
   /** When the last job finished. */
   finishedAt: number;
   /** When the queue began to run few jobs only. */
@@ -33,7 +36,7 @@ export interface Pace {
 }
 
 type PacedQueue = Pace &
-  Pick<QueueStatus, "isPaused" | "dead" | "running" | "maxRunning" | "maxPerSecond">;
+  Pick<QueueStatus, "isPaused" | "dead" | "running" | "maxRunning" | "rateLimit">;
 
 /**
  * Returns the first time at which a queue with jobs and free workers may start another job. It is not after `time` if the queue may do so
@@ -42,7 +45,7 @@ type PacedQueue = Pace &
 export function nextStart(queue: PacedQueue, time: number): number {
   const { isPaused, dead, running, maxRunning } = queue;
   if (isPaused || dead >= MAX_DEAD_LETTERS || running >= maxRunning) return Infinity;
-  const pacedAt = nextPacedStart(queue, time);
+  const pacedAt = nextPacedStart(queue);
   if (pacedAt > time) return pacedAt;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > MAX_IDLE_MS) queue.rampSince = time;
   let allowedAt = queue.rampSince;
@@ -51,16 +54,20 @@ export function nextStart(queue: PacedQueue, time: number): number {
 }
 
 /** Notes that a job has started. */
-export function onStart(queue: Pace, time: number): void {
+export function onStart(queue: PacedQueue, time: number): void {
   queue.started += 1;
-  forgetStarts(queue, time);
-  queue.starts.push((queue.starts.pop() ?? 0) + 1);
+  if (queue.rateLimit === undefined) return;
+  const { perMs } = queue.rateLimit;
+  const recent = queue.starts.filter(([latest]) => endOfCount(latest, perMs) > time);
+  const partOf = (start: number): number => Math.floor(start / Math.ceil(perMs / PARTS));
+  const [latest, count] = recent.at(-1) ?? [-1, 0];
+  const isSamePart = partOf(latest) === partOf(time);
+  queue.starts = isSamePart ? recent.with(-1, [time, count + 1]) : [...recent, [time, 1]];
 }
 
 /** Returns the pace of a queue that has not started any job. */
 export function newPace(time: number): Pace {
-  const starts = Array<number>(PARTS).fill(0);
-  return { started: 0, starts, startsUntil: 0, finishedAt: time, rampSince: time, failures: 0 };
+  return { started: 0, starts: [], finishedAt: time, rampSince: time, failures: 0 };
 }
 
 /** Notes that a job has finished. */
@@ -92,22 +99,15 @@ export function retryDelay(
   return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }
 
-function nextPacedStart(queue: PacedQueue, time: number): number {
-  const { maxPerSecond, starts } = queue;
-  if (maxPerSecond === undefined) return 0;
-  forgetStarts(queue, time);
-  const total = starts.reduce((sum, count) => sum + count, 0);
-  if (total < maxPerSecond) return 0;
-  // When the oldest starts do not count any more.
-  return (queue.startsUntil + 1 + starts.findIndex((count) => count > 0)) * PART_MS;
+/** Returns the time from which on fewer starts count than the rate limit allows. */
+function nextPacedStart({ rateLimit, starts }: PacedQueue): number {
+  if (rateLimit === undefined) return 0;
+  let total = 0;
+  const blocking = starts.findLast(([, count]) => (total += count) >= rateLimit.max);
+  return blocking === undefined ? 0 : endOfCount(blocking[0], rateLimit.perMs);
 }
 
-/** Removes the starts that are too old, so that the last part is the present one. */
-function forgetStarts(queue: Pace, time: number): void {
-  const part = Math.floor(time / PART_MS);
-  for (let passed = Math.min(PARTS, part - queue.startsUntil); passed > 0; passed -= 1) {
-    queue.starts.shift();
-    queue.starts.push(0);
-  }
-  queue.startsUntil = part;
+/** Returns the first time at which a start does not count any more. */
+function endOfCount(start: number, perMs: number): number {
+  return start + perMs + Math.min(MAX_MARGIN_MS, Math.ceil(perMs / 10));
 }

@@ -182,7 +182,7 @@ export class JobRecords {
 
 function copyOfQueue(queue: Queue): Queue {
   const ready = queue.ready.map((level) => ({ ...level, groups: { ...level.groups } }));
-  return { ...queue, ready, free: queue.free.slice(), starts: queue.starts.slice() };
+  return { ...queue, ready, free: queue.free.slice() };
 }
 
 function copyOfWorker(worker: Worker): Worker {
