@@ -8,7 +8,7 @@ await simulate({
   model: () => ({ charges: [] }),                                          // a fake of the bank
   jobs: {
     async invoice(job, tx, { model }) {
-      model.charges.push(job.id);                                          // charges the card
+      model.charges.push(job.idempotencyKey);                              // charges the card
       tx.put(`paid/${job.data.order}`, 1);
     },
   },

@@ -168,8 +168,15 @@ export class JobsApplication implements Application {
       ...this.#seen(store, lastIndex),
       deadLetters: store.jobs.jobs
         .filter(({ state }) => state === "dead")
-        .map(({ queue, id, data, reason, attempt }) => {
-          return { queue, id, data: JSON.parse(data) as unknown, reason, attempts: attempt };
+        .map(({ queue, id, data, reason, attempt, isSuperseded }) => {
+          return {
+            queue,
+            id,
+            data: JSON.parse(data) as unknown,
+            reason,
+            attempts: attempt,
+            isSuperseded,
+          };
         }),
     };
     const problem = await problemAtEnd(() => this.#options.atEnd?.(end));

@@ -73,7 +73,7 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
  *
  * await simulate({
  *   model: () => ({ sent: new Set() }),
- *   jobs: { mail: async (job, tx, { model }) => void model.sent.add(job.id) },
+ *   jobs: { mail: async (job, tx, { model }) => void model.sent.add(job.idempotencyKey) },
  *   workload: ({ store, random }) => store.queue("mail").enqueue({ order: random.below(100) }),
  *   atEnd: ({ model }) => assert(model.sent.size > 0),
  * });

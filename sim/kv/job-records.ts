@@ -85,6 +85,8 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     attempt,
     progress,
     isUndoing,
+    nonce: job.nonce,
+    limits: job.limits,
     time: since,
     holdsKey: isFirst && key !== undefined,
     hasSuccessor: successor !== undefined,

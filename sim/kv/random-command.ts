@@ -66,6 +66,7 @@ const JOB_COMMANDS = [
   "record",
   "leave",
   "redrive",
+  "reschedule",
   "delete-job",
   "delete-dead-letters",
   "subscribe",
@@ -169,6 +170,8 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       return { type: "leave", ...worker };
     case "redrive":
       return { type: "redrive", queue, id: rng.chance(500_000) ? undefined : randomId(rng) };
+    case "reschedule":
+      return { type: "reschedule", queue, id: randomId(rng), delayMs: rng.pick([0, 500]) };
     case "delete-job":
       return { type: rng.pick(["delete-job", "cancel-job"] as const), queue, id: randomId(rng) };
     case "delete-dead-letters":
@@ -239,7 +242,7 @@ function randomItem(rng: Rng, lease: LogIndex): TransactionOperation {
 }
 
 function randomJob(rng: Rng): JobOperation {
-  const job = { id: randomId(rng), data: String(rng.below(3)) };
+  const job = { id: randomId(rng), data: String(rng.below(3)), nonce: randomId(rng) };
   if (rng.chance(150_000)) return { type: "publish", topic: TOPIC, ...job };
   const key = rng.chance(300_000) ? undefined : rng.pick(["k", "l"]);
   // At rest, all appointments that can become due have passed, because the wall clock jumps every second.
@@ -253,6 +256,7 @@ function randomJob(rng: Rng): JobOperation {
     priority: rng.pick(PRIORITIES),
     group: rng.pick([undefined, "g", "h"]),
     ...timing,
+    limits: rng.pick([undefined, undefined, { maxAttempts: 1 }, { maxAttempts: 2, baseMs: 400 }]),
   };
 }
 

@@ -42,7 +42,7 @@ const INVALID: KvOperationResult = { status: "invalid-command", previous: undefi
 const LOST: KvOperationResult = { status: "lost", previous: undefined };
 
 /** The statuses of operations that do not end a transaction. */
-const SUCCESSES: ReadonlySet<string> = new Set(["ok", "added", "updated", "dead"]);
+const SUCCESSES: ReadonlySet<string> = new Set(["ok", "added", "updated"]);
 
 export class StoreModel {
   readonly #versions: Map<string, Version[]>;
@@ -201,6 +201,8 @@ export class StoreModel {
         return this.#redrive(command, moment);
       case "cancel-job":
         return { status: jobs.cancel(command.queue, command.id, moment), previous: undefined };
+      case "reschedule":
+        return { status: jobs.reschedule(command, moment), previous: undefined };
       case "delete-job":
         return { status: jobs.delete(command.queue, command.id, moment), previous: undefined };
       case "delete-dead-letters":

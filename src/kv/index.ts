@@ -80,12 +80,13 @@ export type {
   EnqueueOptions,
   KvDeadLetter,
   KvDeletedDeadLetters,
-  KvEnqueued,
   KvQueue,
   KvQueueStatus,
   QueueOptions,
+  RescheduleOptions,
   WorkOptions,
 } from "./client/jobs/queue.ts";
+export type { KvEnqueued, NewJob } from "./client/jobs/enqueue-many.ts";
 export type { CronHandler, CronJob, CronOptions } from "./client/jobs/cron.ts";
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";

@@ -99,12 +99,23 @@ const EXAMPLES: {
   enqueue: [
     [
       { ...enqueue, key: "k", priority: "high", delayMs: 300, group: "g" },
-      "00 99 a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000a167",
+      "00 9b a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000 a167d40000d40000",
     ],
-    [{ ...enqueue, at: 5 }, "00 99 a7656e7175657565 a171a169a27b7dd40000d40000d4000005d40000"],
+    [
+      {
+        ...enqueue,
+        at: 5,
+        nonce: "n",
+        limits: { maxAttempts: 1, baseMs: 2, maxMs: 3, timeoutMs: 4 },
+      },
+      "00 9b a7656e7175657565 a171a169a27b7dd40000d40000d4000005 d40000a16e9401020304",
+    ],
   ],
   publish: [
-    [{ type: "publish", topic: "t", id: "i", data: "1" }, "00 94 a77075626c697368 a174a169a131"],
+    [
+      { type: "publish", topic: "t", id: "i", data: "1", nonce: "n" },
+      "00 95 a77075626c697368 a174a169a131a16e",
+    ],
   ],
   "configure-queue": [
     [
@@ -152,6 +163,12 @@ const EXAMPLES: {
   ],
   "cancel-job": [
     [{ type: "cancel-job", queue: "q", id: "i" }, "00 93 aa63616e63656c2d6a6f62 a171a169"],
+  ],
+  reschedule: [
+    [
+      { type: "reschedule", queue: "q", id: "i", delayMs: 1 },
+      "00 95 aa72657363686564756c65 a171a16901d40000",
+    ],
   ],
   "delete-job": [
     [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
@@ -251,6 +268,8 @@ const fullEnqueue = {
   delayMs: undefined,
   at: undefined,
   group: undefined,
+  nonce: undefined,
+  limits: undefined,
 };
 const transaction = { type: "transaction", when: [], then: [], else: [] };
 const done = (count: number) => ({

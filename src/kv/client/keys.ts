@@ -14,6 +14,7 @@ import {
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
+import { keyOperations } from "../protocol/keys.ts";
 import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
 import type {
   KvEntry,
@@ -27,7 +28,7 @@ import { fromStored, isTextOrBytes, toStored } from "../protocol/values.ts";
 import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
 import type { Refusal, StoreCalls } from "./calls.ts";
-import { jobOperation, orInvalid } from "../protocol/new-jobs.ts";
+import { jobOperation, jobRules, messageRules, orInvalid } from "../protocol/new-jobs.ts";
 import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
 
 /** Options for a single write. */
@@ -181,6 +182,8 @@ export function transactionCommand(transaction: Transaction, ids: JobIds): Trans
   const problems = validateOptions("transaction", transaction, transactionRules, ["then"]);
   if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
   const { when = [], then, else: otherwise = [] } = transaction;
+  const [problem] = [...then, ...otherwise].flatMap(problemsOfOptions);
+  if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
   const converted = (operations: Transaction["then"]): TransactionCommand["then"] =>
     operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : storedOperation(each)));
   const conditions = when.map((each) =>
@@ -194,6 +197,23 @@ export function transactionCommand(transaction: Transaction, ids: JobIds): Trans
     then: converted(then),
     else: converted(otherwise),
   };
+}
+
+/** The options of each type of operation. `encodeCommand` checks their values. */
+const operationRules = new Map<unknown, Rules>([
+  ...Object.entries(keyOperations).map(([type, { fields }]): [string, Rules] => [
+    type,
+    Object.fromEntries(["type", ...Object.keys(fields)].map((name) => [name, anything])),
+  ]),
+  ["enqueue", { type: anything, queue: anything, data: anything, ...jobRules }],
+  ["publish", { type: anything, topic: anything, data: anything, ...messageRules }],
+]);
+
+/** Finds unknown options, which `encodeCommand` would leave out without an error. */
+function problemsOfOptions(operation: unknown): readonly string[] {
+  const type = isObject(operation) ? operation["type"] : undefined;
+  const rules = operationRules.get(type);
+  return rules === undefined ? [] : validateOptions(String(type), operation, rules);
 }
 
 function isForJobs(operation: KvOperation<KvValue> | KvJobOperation): operation is KvJobOperation {

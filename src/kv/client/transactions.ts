@@ -50,18 +50,18 @@ export interface TransactionWrites {
   append(key: string, value: string | Uint8Array): void;
   /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. */
   increment(key: string, by?: number): void;
-  /** Adds a job to a queue, like `KvQueue.enqueue`. */
+  /** Adds a job to a queue, like `KvQueue.enqueue`. Returns its id. */
   enqueue<Data extends Plain<Data>>(
     queue: QueueDefinition<Data> | string,
     data: Data,
     options?: JobOptions,
-  ): void;
-  /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. */
+  ): string;
+  /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. Returns the id of the jobs. */
   publish<Data extends Plain<Data>>(
     topic: Topic<Data> | string,
     data: Data,
     options?: MessageOptions,
-  ): void;
+  ): string;
   /** Returns the writes to a table. */
   table<Value>(table: KvTable<Value>): TableWrites<Value>;
 }
@@ -104,13 +104,18 @@ export class CollectedWrites implements TransactionWrites {
     this.#add({ type: "increment", key, by });
   }
 
-  enqueue(queue: Named, data: unknown, options: JobOptions = {}): void {
-    this.#add(enqueueOperation(queue, data, options, this.#ids));
+  enqueue(queue: Named, data: unknown, options: JobOptions = {}): string {
+    const operation = enqueueOperation(queue, data, options, this.#ids);
+    this.#add(operation);
+    return operation.id;
   }
 
-  publish(topic: Named, data: unknown, options: MessageOptions = {}): void {
+  publish(topic: Named, data: unknown, options: MessageOptions = {}): string {
     checkOptions(options, messageRules);
-    this.#add(jobOperation({ ...options, type: "publish", topic: nameOf(topic), data }, this.#ids));
+    const message = { ...options, type: "publish", topic: nameOf(topic), data } as const;
+    const operation = jobOperation(message, this.#ids);
+    this.#add(operation);
+    return operation.id;
   }
 
   table<Value>(table: KvTable<Value>): TableWrites<Value> {

@@ -1,6 +1,8 @@
 /** The operations that add jobs. Like an operation on a key, each is a command of its own or a part of a transaction. */
 
 import { integer, must, oneOf, optional } from "../../util/check-options.ts";
+import { fields } from "../../codec/rules.ts";
+import type { Fields } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { MAX_KEY_TTL_MS } from "./keys.ts";
@@ -35,35 +37,55 @@ export const dataRule = must<string>(
   (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_DATA_BYTES,
 );
 
+/** The settings of a queue that a single job can replace. */
+export const limitRules = {
+  maxAttempts: optional(integer(1, 1_000)),
+  baseMs: optional(integer(1, MAX_DELAY_MS)),
+  maxMs: optional(integer(1, MAX_DELAY_MS)),
+  timeoutMs: optional(integer(1, MAX_DELAY_MS)),
+};
+
+export type JobLimits = Fields<typeof limitRules>;
+
+/** The fields that say when a job becomes due. They exclude each other. */
+export const timeRules = {
+  /** Time in milliseconds of the cluster's clock until the job becomes due. Default 0. */
+  delayMs: optional(integer(0, MAX_DELAY_MS)),
+  /** The moment at which the job becomes due, in milliseconds since 1970. */
+  at: optional(integer(0)),
+};
+
+/**
+ * Distinguishes jobs with the same id, for their idempotency keys. The client chooses it, because a counter of the store would repeat its
+ * numbers after a backup was restored. A job whose id is unique has none.
+ */
+const nonce = optional(jobIdRule);
+
 export const jobOperations = {
   /** Adds a job to a queue. */
   enqueue: command({
     fields: {
       queue: queueRule,
-      /**
-       * Identifies the job in its queue. If the application gives no id, the client chooses one: other services use it to recognize
-       * repeated calls, so it must be unique even after a backup was restored.
-       */
+      /** Identifies the job in its queue. If the application gives no id, the client chooses a unique one. */
       id: jobIdRule,
       data: dataRule,
       /** Jobs with the same key run one after another. */
       key: optional(jobIdRule),
       /** Default "normal". */
       priority: optional(oneOf(...PRIORITIES)),
-      /** Time in milliseconds of the cluster's clock until the job becomes due. Default 0. */
-      delayMs: optional(integer(0, MAX_DELAY_MS)),
-      /** The moment at which the job becomes due, in milliseconds since 1970. Excludes `delayMs`. */
-      at: optional(integer(0)),
+      ...timeRules,
       /** Groups take turns. */
       group: optional(jobIdRule),
+      nonce,
+      limits: optional(fields(limitRules)),
     },
     problem: problemOfTime,
-    result: resultOf<Bare<"added" | "updated" | "dead" | "full">>(),
+    result: resultOf<Bare<"added" | "updated" | "full">>(),
     whenDiskIsFull: "refuse",
   }),
   /** Adds a job with this id to each queue that is subscribed to a topic. */
   publish: command({
-    fields: { topic: queueRule, id: jobIdRule, data: dataRule },
+    fields: { topic: queueRule, id: jobIdRule, data: dataRule, nonce },
     result: resultOf<Bare<"ok" | "full">>(),
     whenDiskIsFull: "refuse",
   }),
@@ -77,7 +99,7 @@ export function isJobOperation(operation: { readonly type: string }): operation 
   return operation.type === "enqueue" || operation.type === "publish";
 }
 
-function problemOfTime({
+export function problemOfTime({
   delayMs,
   at,
 }: Partial<Record<"delayMs" | "at", unknown>>): string | undefined {

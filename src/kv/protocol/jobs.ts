@@ -6,8 +6,15 @@ import { arrayOf, fields, pack, unpack, variants } from "../../codec/rules.ts";
 import type { Fields, Variant } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
-import { dataRule, jobIdRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";
-import type { JobPriority } from "./job-operations.ts";
+import {
+  dataRule,
+  jobIdRule,
+  MAX_DELAY_MS,
+  problemOfTime,
+  queueRule,
+  timeRules,
+} from "./job-operations.ts";
+import type { JobLimits, JobPriority } from "./job-operations.ts";
 import { leaseRequest } from "./leases.ts";
 import type { Bare } from "./results.ts";
 import type { ScheduleStatus } from "./schedules.ts";
@@ -151,6 +158,13 @@ export const jobCommands = {
     result: resultOf<{ readonly status: "redriven" } & Omit<Deletion, "status" | "kept">>(),
     whenDiskIsFull: "accept",
   }),
+  /** Changes the time of the jobs with an id that do not run. */
+  reschedule: command({
+    fields: { queue: queueRule, id: jobIdRule, ...timeRules },
+    problem: problemOfTime,
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
   /** Cancels the jobs with an id. A running one keeps its claim until its worker ends it. Recorded progress is undone. */
   "cancel-job": command({
     fields: { queue: queueRule, id: jobIdRule },
@@ -262,6 +276,8 @@ export interface ClaimedJob {
   readonly isUndoing: boolean;
   /** Time in milliseconds after which the worker must end the attempt. */
   readonly timeoutMs: number | undefined;
+  /** Identifies the job among those of all queues and all times. */
+  readonly identity: string;
 }
 
 /** The news for a worker. */
@@ -290,6 +306,10 @@ export interface DeadLetter {
   readonly isUndoing: boolean;
   /** The moment in milliseconds since 1970 at which the job became a dead letter, by the wall clock of its last worker. */
   readonly diedAt: number;
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+  /** Whether a later job had the same id. */
+  readonly isSuperseded: boolean;
 }
 
 /** A part of the dead letters of a queue, the oldest first. */

@@ -55,18 +55,18 @@ export interface TableRangeOptions extends RangeOptions {
 
 /** The jobs that a command can add. They take effect together with its writes. */
 export interface CommandJobs {
-  /** Adds a job to a queue. */
+  /** Adds a job to a queue. Returns its id. */
   readonly enqueue: <Data extends Plain<Data>>(
     queue: QueueDefinition<Data> | string,
     data: Data,
     options?: JobOptions,
-  ) => void;
-  /** Adds a job to each queue that is subscribed to a topic. */
+  ) => string;
+  /** Adds a job to each queue that is subscribed to a topic. Returns their id. */
   readonly publish: <Data extends Plain<Data>>(
     topic: string,
     data: Data,
     options?: MessageOptions,
-  ) => void;
+  ) => string;
 }
 
 /** The first argument of a command. It can only be used until the command returns. */

@@ -7,13 +7,14 @@ import {
   anything,
   checkOptions,
   format,
+  group as groupOf,
   isObject,
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { randomHex } from "../../util/random.ts";
-import { MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
-import type { EnqueueOperation, JobOperation, JobPriority } from "./job-operations.ts";
+import { limitRules, MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
+import type { EnqueueOperation, JobLimits, JobOperation, JobPriority } from "./job-operations.ts";
 import { textOf } from "./plain-data.ts";
 import type { Plain } from "./plain-data.ts";
 
@@ -56,8 +57,8 @@ export function nameOf(queue: Named): string {
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
 export interface JobOptions {
   /**
-   * Identifies the job in its queue, which has at most one waiting job with each id. Default: a unique id. The handler can pass it to
-   * other services as an idempotency key.
+   * Identifies the job in its queue, which has at most one waiting job with each id. If there is one, it gets the data and the options of this call,
+   * and the defaults of those that are left out. Default: a unique id.
    */
   readonly id?: string | undefined;
   /** Jobs with the same key run one at a time, in the order in which they became due. */
@@ -73,6 +74,13 @@ export interface JobOptions {
   readonly delayMs?: number | undefined;
   /** The moment at which the job is due, on the clock of the leader. */
   readonly at?: Date | undefined;
+  /** Number of failed attempts after which this job becomes a dead letter, from 1 to 1,000. Default: that of the queue. */
+  readonly maxAttempts?: number | undefined;
+  /** The time in milliseconds after the first failed attempt, and its maximum. Default: those of the queue, but `maxMs` is at least `baseMs`. */
+  readonly backoff?:
+    { readonly baseMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;
+  /** Maximum duration of each attempt of this job in milliseconds. Default: the `timeoutMs` of the queue. */
+  readonly attemptTimeoutMs?: number | undefined;
 }
 
 /** Adds a job to a queue, as a part of a transaction. */
@@ -85,7 +93,7 @@ export interface KvEnqueue extends JobOptions {
 
 /** Options for a message. */
 export interface MessageOptions {
-  /** The id of the job in each queue, as in `JobOptions`. If it is a dead letter of a queue, this queue gets no job. Default: a random id. */
+  /** The id of the job in each queue, as in `JobOptions`. Default: a unique id. */
   readonly id?: string | undefined;
 }
 
@@ -100,7 +108,7 @@ export interface KvPublish extends MessageOptions {
 /** An operation on jobs that can be a part of a transaction. */
 export type KvJobOperation = KvEnqueue | KvPublish;
 
-/** `encodeCommand` checks the values. */
+/** `encodeCommand` checks the values that have the same name in the operation. */
 export const jobRules: Rules<keyof JobOptions> = {
   id: anything,
   key: anything,
@@ -108,6 +116,9 @@ export const jobRules: Rules<keyof JobOptions> = {
   priority: anything,
   delayMs: anything,
   at: anything,
+  maxAttempts: limitRules.maxAttempts,
+  backoff: groupOf({ baseMs: limitRules.baseMs, maxMs: limitRules.maxMs }),
+  attemptTimeoutMs: limitRules.timeoutMs,
 };
 export const messageRules: Rules<keyof MessageOptions> = { id: anything };
 
@@ -131,12 +142,20 @@ export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next"
 export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation {
   const data = jsonFrom("data", operation.data);
   const id = operation.id ?? ids.next();
-  if (operation.type === "publish") return { ...operation, id, data };
+  const nonce = id === operation.id ? ids.next() : undefined;
+  if (operation.type === "publish") return { ...operation, id, data, nonce };
   const { type, queue, key, group, priority, delayMs } = operation;
-  return { type, queue, id, data, key, group, priority, delayMs, at: timeOf(operation.at) };
+  const [at, limits] = [timeOf(operation.at), limitsOf(operation)];
+  return { type, queue, id, data, key, group, priority, delayMs, at, nonce, limits };
 }
 
-function timeOf(at: unknown): number | undefined {
+function limitsOf({ maxAttempts, backoff, attemptTimeoutMs }: JobOptions): JobLimits | undefined {
+  if ((maxAttempts ?? backoff ?? attemptTimeoutMs) === undefined) return undefined;
+  return { maxAttempts, ...backoff, timeoutMs: attemptTimeoutMs };
+}
+
+/** Converts the option `at` to milliseconds since 1970. Throws `RAFT_INVALID_COMMAND`. */
+export function timeOf(at: unknown): number | undefined {
   if (at === undefined) return undefined;
   if (isDate(at) && Number.isFinite(at.getTime())) return at.getTime();
   throw rejection("RAFT_INVALID_COMMAND", `at must be a valid Date, not ${format(at)}`);

@@ -32,10 +32,8 @@ type KeyStatus =
 type StatusForJobs =
   /** The job was added. */
   | "added"
-  /** A job with this id was already waiting, and has the new data now. */
+  /** A job with this id was already waiting, and has the new data and options now. */
   | "updated"
-  /** The job with this id is a dead letter. Nothing has changed. */
-  | "dead"
   /** The queue has 100,000 waiting and delayed jobs, or the topic has 100 queues. Nothing has changed. */
   | "full"
   /** The number of the worker was used before. */
@@ -64,7 +62,7 @@ export type OperationResult<Value = StoredValue> = KvOperationResult<Value> | Kv
 
 /** Returns whether an operation has succeeded. Otherwise, it has changed nothing. */
 export function hasSucceeded({ status }: OperationResult): boolean {
-  return status === "ok" || status === "added" || status === "updated" || status === "dead";
+  return status === "ok" || status === "added" || status === "updated";
 }
 
 /** A result that only has a status. */
@@ -85,7 +83,6 @@ export const OVERLOADED = bare("overloaded");
 export const TOO_LARGE = bare("too-large");
 export const ADDED = bare("added");
 export const UPDATED = bare("updated");
-export const DEAD = bare("dead");
 export const FULL = bare("full");
 export const REFUSED = bare("refused");
 export const NOT_FOUND = bare("not-found");

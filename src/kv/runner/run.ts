@@ -4,6 +4,7 @@ import { rejection } from "../../errors.ts";
 import { anything, checkOptions, format } from "../../util/check-options.ts";
 import { isPromise } from "../../util/promises.ts";
 import type { KvCommand } from "../protocol/commands.ts";
+import type { JobOperation } from "../protocol/job-operations.ts";
 import { readOf } from "../protocol/machine-calls.ts";
 import type { CallOutcome, Read } from "../protocol/machine-calls.ts";
 import { prefixOfTable } from "../protocol/machines.ts";
@@ -83,14 +84,12 @@ export class Run {
     const jobs: CommandJobs = {
       enqueue: (queue, data, options = {}) => {
         this.#checkIsRunning();
-        this.#add(this.#jobs, enqueueOperation(queue, data, options, ids));
-        this.#jobs += 1;
+        return this.#addJob(enqueueOperation(queue, data, options, ids));
       },
       publish: (topic, data, options = {}) => {
         this.#checkIsRunning();
         checkOptions(options, messageRules);
-        this.#add(this.#jobs, jobOperation({ ...options, type: "publish", topic, data }, ids));
-        this.#jobs += 1;
+        return this.#addJob(jobOperation({ ...options, type: "publish", topic, data }, ids));
       },
     };
     const context: Record<string, unknown> = { ...jobs };
@@ -150,6 +149,12 @@ export class Run {
     this.#operations.set(id, operation);
   }
 
+  #addJob(operation: JobOperation): string {
+    this.#add(this.#jobs, operation);
+    this.#jobs += 1;
+    return operation.id;
+  }
+
   #reserve(items: number, bytes: number): void {
     const total = this.#reads.length + this.#operations.size + items;
     if (total > MAX_TRANSACTION_ITEMS || this.#bytes + bytes > MAX_BYTES) {
@@ -171,7 +176,8 @@ function bytesOf(operation: TransactionOperation): number {
   let bytes = 0;
   for (const field of Object.values(operation) as (StoredValue | undefined)[]) {
     const text = typeof field === "object" && "json" in field ? field.json : field;
-    if (text !== undefined)
+    // The limits of a job are only a few numbers.
+    if (text !== undefined && text !== Reflect.get(operation, "limits"))
       bytes += typeof text === "string" ? Buffer.byteLength(text) : lengthOf(text);
   }
   return bytes;

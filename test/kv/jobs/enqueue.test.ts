@@ -12,18 +12,18 @@ function transaction(...then: readonly TransactionOperation[]) {
   return { type: "transaction", when: [], then, else: [] } as const;
 }
 
-test("store rule 41: an id that waits gets the new data and keeps its place, and a dead letter stays as it is", async () => {
+test("store rule 41: an id that waits gets the new data and keeps its place, and a dead letter does not block its id", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 0 });
   expect(await store.enqueue("a")).toBe("added");
   expect(await store.enqueue("b")).toBe("added");
-  expect(await store.enqueue("a", { data: "2", priority: "low", delayMs: 5 })).toBe("updated");
+  expect(await store.enqueue("a", { data: "2" })).toBe("updated");
   await store.store.apply({ type: "work", ...worker, queue: "q", concurrency: 1 });
   expect(await store.claimed(worker)).toMatchObject([{ id: "a", data: "2" }]);
   await store.finish(worker, { claim: 1, type: "dead", reason: "r", isFinal: false });
-  expect(await store.enqueue("a", { data: "3" })).toBe("dead");
+  expect(await store.enqueue("a", { data: "3" })).toBe("added");
   expect(await store.dead()).toMatchObject([{ id: "a", data: "2" }]);
-  expect((await store.jobs()).map(({ id }) => id)).toEqual(["b"]);
+  expect((await store.jobs()).map(({ id }) => id)).toEqual(["a", "b"]);
 });
 
 test("store rule 42: a job whose id is running is added once and runs afterwards (bull#1828)", async () => {

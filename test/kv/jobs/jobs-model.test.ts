@@ -28,6 +28,13 @@ const enqueue = fc.record({
   group: fc.constantFrom(undefined, "g", "h"),
   priority: fc.constantFrom("high", "normal", "normal", "low"),
   delayMs: fc.constantFrom(undefined, undefined, undefined, 0, 1, 500, 3_000),
+  limits: fc.constantFrom(
+    undefined,
+    undefined,
+    { maxAttempts: 1 },
+    { baseMs: 70_000 },
+    { maxMs: 2 },
+  ),
 });
 const publish = fc.record({ type: of("publish"), topic: of("t"), id, data });
 const operations = fc.array(
@@ -90,6 +97,10 @@ const action = fc.oneof(
       after: option(fc.nat(2)),
       until: option(fc.nat(6)),
     }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ type: of("reschedule"), queue, id, delayMs: fc.constantFrom(0, 500) }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("delete-job"), queue, id }) },
   { weight: 2, arbitrary: fc.record({ type: of("cancel-job"), queue, id }) },
@@ -295,8 +306,15 @@ class Run {
   }
 }
 
-function letterOf({ id: name, data: text, reason: why, attempt, isUndoing }: NaiveJob) {
-  return { id: name, data: text, reason: why, attempt, isUndoing };
+function letterOf({
+  id: name,
+  data: text,
+  reason: why,
+  attempt,
+  isUndoing,
+  isSuperseded,
+}: NaiveJob) {
+  return { id: name, data: text, reason: why, attempt, isUndoing, isSuperseded };
 }
 
 function claimedOf({ claim, id: name, key, attempt, progress, isUndoing, ...job }: NaiveJob) {

@@ -32,7 +32,7 @@ test("store rule 41: a client adds and updates jobs, and workers of other client
   const first = await clock.settle(mail.enqueue({ order: 7 }, { id: "order-7", key: "customer" }));
   expect(first.status).toBe("added");
   const second = await clock.settle(mail.enqueue({ order: 8 }, { id: "order-7" }));
-  expect(second).toEqual({ index: first.index + 1, status: "updated" });
+  expect(second).toEqual({ id: "order-7", index: first.index + 1, status: "updated" });
   await clock.settle(mail.enqueue({ order: 9 }, { delayMs: 60_000, priority: "high" }));
   const shutdown = new AbortController();
   const orders: number[] = [];
@@ -191,7 +191,6 @@ test("dead letters can be redriven and deleted, and a queue can be paused", asyn
   });
   for (const id of ["a", "b", "c"]) await clock.settle(queue.enqueue({}, { id }));
   await clock.advance(1_000);
-  expect((await clock.settle(queue.enqueue({}, { id: "a" }))).status).toBe("dead");
   expect(await clock.settle(queue.delete("a"))).toBe(true);
   expect(await clock.settle(queue.delete("a"))).toBe(false);
   isFixed = true;

@@ -43,7 +43,7 @@ const forever = (): Promise<never> => new Promise(() => undefined);
 
 test("a saga runs its steps in order, with the id and the results of earlier steps", async () => {
   const { clock, events } = await start();
-  const contexts: Omit<SagaContext, "signal">[] = [];
+  const contexts: Pick<SagaContext, "id" | "results">[] = [];
   const run: SagaStep["run"] = (_, { id, results }) => {
     contexts.push({ id, results });
     return id === "a/flight" ? { seat: 7 } : undefined;

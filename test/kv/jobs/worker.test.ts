@@ -312,7 +312,7 @@ test("an attempt that takes longer than the timeoutMs of the queue has failed, a
   await clock.advance(5_500);
   expect(events).toEqual(["started a 1"]);
   await clock.advance(1_000);
-  const late = "the attempt took longer than 5000 ms, the timeoutMs of the queue";
+  const late = "the attempt took longer than 5000 ms, its time limit";
   expect(events).toEqual(["started a 1", `failed a 1 ${late}`, "started a 2", "done a 2 true"]);
   expect(await world.workers()).toEqual([1]);
   gate.abort();

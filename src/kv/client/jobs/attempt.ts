@@ -1,5 +1,6 @@
 /** One attempt of a job: what the handler sees, and how the attempt ends. */
 
+import { createHash } from "node:crypto";
 import { channel } from "node:diagnostics_channel";
 import { isNativeError } from "node:util/types";
 import { messageOf, RaftError } from "../../../errors.ts";
@@ -14,8 +15,13 @@ import type { TransactionWrites } from "../transactions.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
-  /** The id that `enqueue` has set, or a unique one. It is the same in all attempts, so it can serve as an idempotency key. */
+  /** The id that `enqueue` has set, or a unique one. Later jobs, and those of other queues, can have the same id. */
   readonly id: string;
+  /**
+   * A UUID that no other job has. It is the same in all attempts, also after `redrive`. Pass it to other services, so that they recognize a
+   * repeated call.
+   */
+  readonly idempotencyKey: string;
   readonly data: Data;
   /** Number of this attempt, starting at 1. */
   readonly attempt: number;
@@ -91,6 +97,10 @@ export class JobAttempt implements KvJob {
     return this.job.id;
   }
 
+  get idempotencyKey(): string {
+    return uuidOf(this.job.identity);
+  }
+
   /** Parsed when it is first read, so that invalid data counts as an error of the handler. */
   get data(): unknown {
     this.#data ??= { parsed: dataIn(this.job.data) };
@@ -137,7 +147,7 @@ export class JobAttempt implements KvJob {
   async waitFor(handler: Promise<Outcome>): Promise<Outcome | undefined> {
     const { timeoutMs } = this.job;
     if (timeoutMs !== undefined && this.#reason === undefined) {
-      const text = `the attempt took longer than ${timeoutMs} ms, the timeoutMs of the queue`;
+      const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
       const late = new RaftError("RAFT_TIMEOUT", text);
       this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late));
     }
@@ -184,6 +194,15 @@ export class JobAttempt implements KvJob {
     const isUndoneNext = this.progress !== undefined && !this.job.isUndoing && !isFinal;
     return { type: isLast && !isUndoneNext ? "dead" : "failed", reason };
   }
+}
+
+/**
+ * Derives a UUID from a text. It has the form of version 4, because some services accept no other keys. The result must never change, because
+ * the attempts of a job can run in different versions.
+ */
+export function uuidOf(text: string): string {
+  const hex = createHash("sha256").update(text).digest("hex");
+  return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
 }
 
 /** Returns the text that the members store for an error or another value. */

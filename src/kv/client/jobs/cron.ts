@@ -159,7 +159,7 @@ class RunningCron {
   async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
     const { name, handler } = this.#definition;
     const { maxAttempts } = (job as JobAttempt).job;
-    const { id, attempt, signal } = job;
+    const { id, idempotencyKey, attempt, signal } = job;
     // If this fails, the next occurrence tries again.
     if (attempt === 1) this.#deleteOldDeadLetters().catch(() => undefined);
     // A job that was added by hand has no time in its id.
@@ -168,7 +168,10 @@ class RunningCron {
     const deadLetter = (reason: string): void => job.deadLetter(reason);
     const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
     try {
-      return await handler({ id, attempt, signal, scheduledAt, deadLetter, retryAfter }, tx);
+      return await handler(
+        { id, idempotencyKey, attempt, signal, scheduledAt, deadLetter, retryAfter },
+        tx,
+      );
     } catch (error) {
       const occurrence = `for ${scheduledAt.toISOString()} (attempt ${attempt} of ${maxAttempts})`;
       if (!this.#scope.hasEnded) this.#warn(`has failed ${occurrence}: ${reasonFrom(error)}`);
@@ -179,8 +182,9 @@ class RunningCron {
   async #deleteOldDeadLetters(): Promise<void> {
     const { signal } = this.#scope;
     const letters = await listDeadLetters(this.#leases.calls, this.#queue.name, { signal });
-    for (const { id } of letters.slice(0, -KEPT_DEAD_LETTERS))
-      await this.#queue.delete(id, { signal });
+    // `delete` would also delete the newer job with the same id.
+    for (const { id, isSuperseded } of letters.slice(0, -KEPT_DEAD_LETTERS))
+      if (!isSuperseded) await this.#queue.delete(id, { signal });
   }
 
   #warn(text: string): void {

@@ -2,7 +2,6 @@
 
 import { callRules } from "../../../client/calls.ts";
 import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
-import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, rejection } from "../../../errors.ts";
 import {
   abortSignal,
@@ -25,7 +24,7 @@ import { refusalError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
-import { jobOperation, jobRules, messageRules, nameOf } from "../../protocol/new-jobs.ts";
+import { jobOperation, jobRules, messageRules, nameOf, timeOf } from "../../protocol/new-jobs.ts";
 import type {
   JobIds,
   JobOptions,
@@ -33,6 +32,8 @@ import type {
   Named,
   QueueFor,
 } from "../../protocol/new-jobs.ts";
+import { enqueueMany } from "./enqueue-many.ts";
+import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
 import { Worker } from "./worker.ts";
 
 /** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
@@ -60,19 +61,12 @@ export interface QueueOptions {
   readonly timeoutMs?: number | null | undefined;
 }
 
-/** Options for `enqueue`. */
+/** Options for `enqueue`. `timeoutMs` limits the call, and `attemptTimeoutMs` each attempt of the job. */
 export interface EnqueueOptions extends JobOptions, CallOptions {}
 
-/** The result of `enqueue`. */
-export interface KvEnqueued {
-  /** Log index at which the queue has accepted the job. */
-  readonly index: LogIndex;
-  /**
-   * `"added"`; `"updated"` if a job with this `id` was waiting, which now has the new data; or `"dead"` if the job with this `id` is a dead
-   * letter. Then nothing has changed.
-   */
-  readonly status: "added" | "updated" | "dead";
-}
+/** The new time of a job: in `delayMs` milliseconds, or `at` a moment on the clock of the leader. */
+export type RescheduleOptions = CallOptions &
+  ({ readonly delayMs: number } | { readonly at: Date });
 
 /** Options for `work`. */
 export interface WorkOptions {
@@ -110,6 +104,8 @@ export interface KvDeadLetter<Data = unknown> {
   readonly attempts: number;
   /** When the last attempt failed, by the wall clock of its machine. */
   readonly diedAt: Date;
+  /** Whether a later job had the same id. Then `redrive` does not run this one, except to undo the steps of a saga. */
+  readonly isSuperseded: boolean;
 }
 
 /** The result of `deleteDeadLetters`. */
@@ -188,7 +184,32 @@ export class KvQueue<Data = unknown> {
     const command = jobOperation(operation, this.#ids);
     const { index, result } = await this.#calls.call(command, { signal, timeoutMs });
     if (result.status === "full") throw refusalError(result.status);
-    return { index, status: result.status };
+    return { id: command.id, index, status: result.status };
+  }
+
+  /**
+   * Adds jobs in this order, and returns the result for each. If one is invalid, none is added. Rejects like `enqueue`.
+   *
+   * Up to 1,000 jobs with 1 MiB together are added all at once, or not at all. More jobs are added in parts of this size, each with its own time
+   * limit. If a later part fails, the earlier ones remain: the error says how many jobs they have, and its `outcome` is `"unknown"`.
+   */
+  enqueueMany(
+    jobs: readonly NewJob<Data>[],
+    options: CallOptions = {},
+  ): Promise<readonly KvEnqueued[]> {
+    return enqueueMany({ calls: this.#calls, ids: this.#ids, queue: this.name }, jobs, options);
+  }
+
+  /**
+   * Changes the time of a job that is waiting or delayed, also between two attempts. `{ delayMs: 0 }` makes it due now. Returns false if there is
+   * no such job, for example because it is running or has ended.
+   */
+  async reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    checkOptions(options, { ...callRules, delayMs: anything, at: anything });
+    const { delayMs, at, ...rest }: CallOptions & Pick<JobOptions, "delayMs" | "at"> = options;
+    if ((delayMs ?? at) === undefined) throwIfInvalid(["reschedule needs either delayMs or at"]);
+    const command = { type: "reschedule", queue: this.name, id, delayMs, at: timeOf(at) } as const;
+    return (await this.#calls.call(command, rest)).result.status === "ok";
   }
 
   /**
@@ -208,7 +229,7 @@ export class KvQueue<Data = unknown> {
    *
    * ```ts
    * await client.queue("mail").work(async (job, tx) => {
-   *   await send(job.data, { idempotencyKey: job.id, signal: job.signal });
+   *   await send(job.data, { idempotencyKey: job.idempotencyKey, signal: job.signal });
    *   tx.increment("mails");
    * }, { signal: shutdown });
    * ```
@@ -247,7 +268,7 @@ export class KvQueue<Data = unknown> {
 
   /**
    * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
-   * there is another job with its id. Jobs that die during the call, also for the second time, remain dead letters.
+   * a later job had its id, so that older data never runs after newer data. Jobs that die during the call, also for the second time, remain dead letters.
    *
    * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be running already.
    */
@@ -350,8 +371,16 @@ export class KvQueue<Data = unknown> {
   }
 }
 
-export function deadLetterFrom({ id, data, reason, attempt, diedAt }: DeadLetter): KvDeadLetter {
-  return { id, data: dataIn(data), reason, attempts: attempt, diedAt: new Date(diedAt) };
+export function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
+  const { id, data, reason, attempt, diedAt, isSuperseded } = letter;
+  return {
+    id,
+    data: dataIn(data),
+    reason,
+    attempts: attempt,
+    diedAt: new Date(diedAt),
+    isSuperseded,
+  };
 }
 
 /** Options for `publish`. */
@@ -387,13 +416,13 @@ export class KvTopic<Data = unknown> {
    * Adds a job with this data to each queue that is subscribed. The jobs have the same id. Rejects like `KvQueue.enqueue`. If one of the
    * queues is full, no queue gets a job.
    */
-  async publish(data: Data, options: PublishOptions = {}): Promise<{ readonly index: LogIndex }> {
+  async publish(data: Data, options: PublishOptions = {}): Promise<Omit<KvEnqueued, "status">> {
     checkOptions(options, { ...callRules, ...messageRules });
     const { id, ...rest } = options;
     const command = jobOperation({ type: "publish", topic: this.name, data, id }, this.#ids);
     const { index, result } = await this.#calls.call(command, rest);
     if (result.status === "full") throw refusalError(result.status);
-    return { index };
+    return { id: command.id, index };
   }
 
   async #subscribe(queue: string, isSubscribed: boolean, options?: CallOptions): Promise<void> {

@@ -13,14 +13,16 @@ import {
   throwIfInvalid,
 } from "../../../util/check-options.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
-import { JobAttempt } from "./attempt.ts";
+import { JobAttempt, uuidOf } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import { jsonFrom } from "../../protocol/new-jobs.ts";
 
 /** Information for a step, in addition to the data of the job. */
 export interface SagaContext {
-  /** Identifies this step of this job. It is the same in all attempts, and for `undo`, so it can serve as an idempotency key. */
+  /** The id of the job and the name of the step, for logs. A later job can have the same id. */
   readonly id: string;
+  /** A UUID that only this step of this job has. It is the same in all attempts, and for `undo`. */
+  readonly idempotencyKey: string;
   /** Like `KvJob.signal`. */
   readonly signal: AbortSignal;
   /** The values that the earlier steps have returned, by name. */
@@ -62,8 +64,8 @@ const listRule = must(
  *
  * ```ts
  * await client.queue("trips").work(saga([
- *   { name: "flight", run: (trip, { id }) => bookFlight(trip, id), undo: (trip, { id }) => cancelFlight(id) },
- *   { name: "hotel", run: (trip, { id }) => bookHotel(trip, id), undo: (trip, { id }) => cancelHotel(id) },
+ *   { name: "flight", run: (trip, step) => bookFlight(trip, step.idempotencyKey), undo: (trip, step) => cancelFlight(step.idempotencyKey) },
+ *   { name: "hotel", run: (trip, step) => bookHotel(trip, step.idempotencyKey), undo: (trip, step) => cancelHotel(step.idempotencyKey) },
  * ]), { signal: shutdown });
  * ```
  *
@@ -137,5 +139,6 @@ async function record(job: JobAttempt, recorded: readonly RecordedStep[]): Promi
 function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {
   const ended = recorded.filter(({ hasEnded }) => hasEnded);
   const results = Object.fromEntries(ended.map((step) => [step.name, step.result]));
-  return { id: `${job.id}/${name}`, signal: job.signal, results };
+  const idempotencyKey = uuidOf(`${job.idempotencyKey}/${name}`);
+  return { id: `${job.id}/${name}`, idempotencyKey, signal: job.signal, results };
 }

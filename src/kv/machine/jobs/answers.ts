@@ -13,6 +13,7 @@ import { lengthOfJob, MAX_ANSWER_LENGTH } from "./dead-letters.ts";
 import type { DeadLetters } from "./dead-letters.ts";
 import { keyOfJob, keyOfWorker } from "./records.ts";
 import type { Job, JobRecords, Queue } from "./records.ts";
+import { limitsFor } from "./settings.ts";
 
 /** The state that the answers show. */
 interface State {
@@ -75,7 +76,7 @@ export class JobAnswers {
       length += lengthOfJob(job);
       if (claimed.length > 0 && length > MAX_ANSWER_LENGTH) break;
       const { id, data, key, attempt, progress, isUndoing } = job;
-      const { maxAttempts, timeoutMs } = queue;
+      const { maxAttempts, timeoutMs } = limitsFor(queue, job);
       claimed.push({
         claim,
         id,
@@ -86,6 +87,7 @@ export class JobAnswers {
         progress,
         isUndoing,
         timeoutMs,
+        identity: `${keyOfJob(queue.name, id)}\0${job.nonce ?? ""}`,
       });
     }
     return claimed;

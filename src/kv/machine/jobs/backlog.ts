@@ -5,7 +5,7 @@ import { appendTo, removeFrom } from "../linked-records.ts";
 import type { Relink } from "../linked-records.ts";
 import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
-import type { Job, JobRecords, Queue } from "./records.ts";
+import type { Job, JobRecords, Queue, Successor } from "./records.ts";
 
 /** Number of digits of every safe integer, with leading zeros. */
 const ORDER_DIGITS = 16;
@@ -83,6 +83,24 @@ export class Backlog {
       removeFrom(blocked, jobKey, job, this.#relink);
     } else this.#ready.remove(queue, jobKey, job);
     queue.waiting -= 1;
+  }
+
+  /**
+   * Gives another content and time to a job that does not run. A job that stays due keeps its place if it stays in the same list. A job that
+   * is postponed gives up its key, unless it is a saga that has begun.
+   */
+  change(queue: Queue, jobKey: string, { dueAt, at, ...content }: Successor, time: number): void {
+    const job = this.#records.jobs.linked(jobKey);
+    const isDue = at === undefined && dueAt <= time;
+    const keepsKey = content.key === job.key && (isDue || job.progress !== undefined);
+    const isInSameLane = content.priority === job.priority && content.group === job.group;
+    const isInSameList = job.state === "blocked" || (job.state === "ready" && isInSameLane);
+    if (isDue && keepsKey && isInSameList) return void Object.assign(job, content);
+    this.remove(queue, jobKey, job);
+    if (!keepsKey) this.releaseKey(queue, job);
+    Object.assign(job, content, { at, holdsKey: keepsKey && job.holdsKey });
+    if (isDue) this.add(queue, jobKey, job, time);
+    else this.delay(queue, jobKey, job, dueAt);
   }
 
   /** Makes a job that has ended give its key to the next job that waits for it. */

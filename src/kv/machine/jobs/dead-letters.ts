@@ -3,7 +3,7 @@
 import type { Table, Tables } from "../../../interfaces/tables.ts";
 import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
-import { keyOfJob } from "./records.ts";
+import { contentOf, keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
@@ -16,7 +16,7 @@ export const PART = { jobs: 1_000, length: 1_048_576 } as const;
 const NUMBER_DIGITS = 16;
 
 /** A dead letter with its key, which is for `delete`. */
-type Found = readonly [letterKey: string, letter: DeadLetter];
+type Found = readonly [letterKey: string, letter: Letter];
 
 /** Dead letters that one command can handle, the oldest first. There may be more of them if `last` is lower than the requested end. */
 interface Part {
@@ -25,10 +25,20 @@ interface Part {
   readonly last: number;
 }
 
+/** A dead letter as it is stored. */
+type Letter = Omit<DeadLetter, "isSuperseded">;
+
+/** The dead letters with one id. */
+interface Namesakes {
+  /** Their positions, in ascending order. */
+  readonly positions: readonly number[];
+  /** Those up to this position are older than another job with the id. */
+  readonly supersededUpTo: number;
+}
+
 export class DeadLetters {
-  readonly #letters: Table<DeadLetter>;
-  /** For each id that dead letters have, their positions, the oldest first. */
-  readonly #ids: Table<readonly number[]>;
+  readonly #letters: Table<Letter>;
+  readonly #ids: Table<Namesakes>;
 
   constructor(tables: Tables) {
     this.#letters = tables.table("dead-letters", plainCodec());
@@ -40,19 +50,39 @@ export class DeadLetters {
     return this.#ids.get(jobKey) !== undefined;
   }
 
-  /** `diedAt`: the time in milliseconds since 1970. */
+  /** Notes that there is a newer job than all dead letters with its id. */
+  supersede(queue: Queue, jobKey: string): void {
+    const found = queue.dead > 0 ? this.#ids.get(jobKey) : undefined;
+    if (found !== undefined) this.#ids.set(jobKey, { ...found, supersededUpTo: queue.deaths });
+  }
+
+  /** Returns whether a later job had the id of the dead letter with this key. */
+  isSuperseded(jobKey: string, key: string): boolean {
+    return positionOf(key) <= (this.#ids.get(jobKey)?.supersededUpTo ?? 0);
+  }
+
+  /**
+   * Adds a dead letter. It replaces the previous one with its id if that has the same data, because a program that adds a job again and again
+   * would otherwise stop the queue. `diedAt`: the time in milliseconds since 1970.
+   */
   add(queue: Queue, jobKey: string, job: Job, reason: string, diedAt: number): void {
-    const { id, data, key, priority, attempt, progress, isUndoing } = job;
+    const { id, attempt, progress, isUndoing } = job;
+    const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
+    const previous = this.#letters.get(previousKey);
+    if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
+      this.delete(queue, previousKey, previous);
     queue.dead += 1;
     queue.deaths += 1;
-    const letter = { id, data, key, priority, reason, attempt, progress, isUndoing, diedAt };
-    this.#letters.set(letterKey(queue.name, queue.deaths), { ...letter, group: job.group });
-    this.#ids.set(jobKey, [...(this.#ids.get(jobKey) ?? []), queue.deaths]);
+    const letter = { id, ...contentOf(job), reason, attempt, progress, isUndoing, diedAt };
+    this.#letters.set(letterKey(queue.name, queue.deaths), letter);
+    const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
+    this.#ids.set(jobKey, { positions: [...positions, queue.deaths], supersededUpTo });
+    if (job.hasSuccessor) this.supersede(queue, jobKey);
   }
 
   /** Returns the latest dead letter with this id. */
-  latest(queue: string, id: string): DeadLetter | undefined {
-    const position = this.#ids.get(keyOfJob(queue, id))?.at(-1);
+  latest(queue: string, id: string): Letter | undefined {
+    const position = this.#ids.get(keyOfJob(queue, id))?.positions.at(-1);
     return position === undefined ? undefined : this.#letters.get(letterKey(queue, position));
   }
 
@@ -76,18 +106,19 @@ export class DeadLetters {
   }
 
   *#withId(queue: string, id: string, after: number): Generator<Found> {
-    for (const position of this.#ids.get(keyOfJob(queue, id)) ?? []) {
+    for (const position of this.#ids.get(keyOfJob(queue, id))?.positions ?? []) {
       const key = letterKey(queue, position);
       const letter = position > after ? this.#letters.get(key) : undefined;
       if (letter !== undefined) yield [key, letter];
     }
   }
 
-  delete(queue: Queue, key: string, { id }: DeadLetter): void {
+  delete(queue: Queue, key: string, { id }: Letter): void {
     const jobKey = keyOfJob(queue.name, id);
     const deleted = positionOf(key);
-    const others = (this.#ids.get(jobKey) ?? []).filter((position) => position !== deleted);
-    if (others.length > 0) this.#ids.set(jobKey, others);
+    const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
+    const others = positions.filter((position) => position !== deleted);
+    if (others.length > 0) this.#ids.set(jobKey, { positions: others, supersededUpTo });
     else this.#ids.delete(jobKey);
     this.#letters.delete(key);
     queue.dead -= 1;
@@ -96,7 +127,7 @@ export class DeadLetters {
   /** Deletes all dead letters with this id, without reading them. */
   deleteAll(queue: Queue, id: string): void {
     const jobKey = keyOfJob(queue.name, id);
-    const positions = this.#ids.get(jobKey);
+    const positions = this.#ids.get(jobKey)?.positions;
     if (positions === undefined) return;
     for (const position of positions) this.#letters.delete(letterKey(queue.name, position));
     this.#ids.delete(jobKey);
@@ -114,7 +145,7 @@ export class DeadLetters {
     for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
       length += lengthOfJob(letter);
       if (letters.length > 0 && length > MAX_ANSWER_LENGTH) return { position, letters };
-      letters.push(letter);
+      letters.push({ ...letter, isSuperseded: this.isSuperseded(keyOfJob(queue, letter.id), key) });
       position = positionOf(key);
     }
     // Dead letters that were deleted meanwhile must not be searched again.

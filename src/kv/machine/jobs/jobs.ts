@@ -7,7 +7,7 @@ import type { Table } from "../../../interfaces/tables.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
-import { ADDED, DEAD, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
+import { ADDED, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
 import type { OperationResult } from "../../protocol/results.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
 import { Deadlines } from "../deadlines.ts";
@@ -20,9 +20,9 @@ import type { UndoableTables } from "../undoable-tables.ts";
 import { Backlog } from "./backlog.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
-import { JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
-import type { Job, Queue, Successor, Withdrawal } from "./records.ts";
-import { changeSettings } from "./settings.ts";
+import { contentOf, JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
+import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
+import { changeSettings, limitsFor } from "./settings.ts";
 import { Workers } from "./workers.ts";
 import type { ReleasedJob } from "./workers.ts";
 
@@ -123,6 +123,7 @@ export class Jobs {
       redrive: (command, moment) => this.#redrive(command, moment),
       "cancel-job": ({ queue, id }, moment) =>
         this.withdraw(keyOfJob(queue, id), "cancelled", moment) ? OK : NOT_FOUND,
+      reschedule: (command, moment) => this.#reschedule(command, moment),
       "delete-job": (command, moment) => this.#delete(command, moment),
       "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
       subscribe: (command) => this.#subscribe(command),
@@ -207,48 +208,72 @@ export class Jobs {
     return queue;
   }
 
-  #publish({ topic, id, data }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
+  #publish({ topic, id, data, nonce }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
     const queues = this.#topics.get(topic) ?? [];
     if (queues.some((name) => isFull(this.records.queues.get(name)))) return FULL;
-    for (const queue of queues) this.#enqueue({ queue, id, data }, moment);
+    for (const queue of queues) this.#enqueue({ queue, id, data, nonce }, moment);
     return OK;
   }
 
   #enqueue(operation: Omit<EnqueueOperation, "type">, moment: Moment): ResultOf<"enqueue"> {
-    const { queue: name, id, data, key, priority = "normal", delayMs = 0, at } = operation;
+    const { queue: name, id } = operation;
     const jobKey = keyOfJob(name, id);
-    // Most ids come from clients, and rise. So there is usually no need to search the database.
-    const isHighest = id > (this.records.queues.get(name)?.highestId ?? "");
-    const found = isHighest ? undefined : this.records.jobs.get(jobKey);
-    if (found !== undefined && this.#update(jobKey, found, data)) return UPDATED;
     const queue = this.#openQueue(name, moment);
-    if (found === undefined && queue.dead > 0 && this.deadLetters.has(jobKey)) return DEAD;
-    if (isFull(queue)) return FULL;
+    // Most ids come from clients, and rise. So there is usually no need to search the database.
+    const isHighest = id > queue.highestId;
+    const found = isHighest ? undefined : this.records.jobs.get(jobKey);
+    const isUpdated = found !== undefined && this.#update(queue, jobKey, operation, moment);
+    if (!isUpdated && isFull(queue)) return FULL;
     if (isHighest) queue.highestId = id;
-    const dueAt = delayMs === 0 ? moment.time : timeAfter(moment, delayMs);
+    else this.deadLetters.supersede(queue, jobKey);
+    if (isUpdated) return UPDATED;
+    const due = dueTimeOf(operation, moment);
     if (found === undefined) {
-      this.#add(queue, jobKey, newJob(operation), dueAt, moment);
+      this.#add(queue, jobKey, newJob(operation), due.dueAt, moment);
     } else {
       this.records.jobs.linked(jobKey).hasSuccessor = true;
-      this.#successors.set(jobKey, { data, key, priority, group: operation.group, dueAt, at });
+      this.#successors.set(jobKey, { ...contentOf(operation), ...due });
       queue.waiting += 1;
     }
     return ADDED;
   }
 
   /**
-   * Replaces the data of the job that runs last. So if the first one is retried, older data does not run after newer data. Returns false if
-   * the job has begun and has no successor.
+   * Replaces the job that runs last. So if the first one is retried, older data does not run after newer data. With the same data, it stays
+   * the same job. Returns false if the job has begun and has no successor.
    */
-  #update(jobKey: string, found: Readonly<Job>, data: string): boolean {
-    const successor = found.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+  #update(
+    queue: Queue,
+    jobKey: string,
+    operation: Omit<EnqueueOperation, "type">,
+    moment: Moment,
+  ): boolean {
+    const job = this.records.jobs.linked(jobKey);
+    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    const last = successor ?? job;
+    const isSame = last.data === operation.data;
+    const { nonce } = isSame ? last : operation;
+    const next = { ...contentOf(operation), nonce, ...dueTimeOf(operation, moment) };
     if (successor !== undefined) {
-      this.#successors.set(jobKey, { ...successor, data });
+      this.#successors.set(jobKey, next);
       return true;
     }
-    if (found.state === "running" || found.progress !== undefined) return false;
-    this.records.jobs.linked(jobKey).data = data;
+    if (job.state === "running" || job.progress !== undefined) return false;
+    if (!isSame) job.attempt = 0;
+    this.#backlog.change(queue, jobKey, next, moment.time);
     return true;
+  }
+
+  #reschedule(command: KvCommand<"reschedule">, moment: Moment): ResultOf<"reschedule"> {
+    const jobKey = keyOfJob(command.queue, command.id);
+    const job = this.records.jobs.get(jobKey);
+    const due = dueTimeOf(command, moment);
+    const successor = this.#successors.get(jobKey);
+    if (successor !== undefined) this.#successors.set(jobKey, { ...successor, ...due });
+    if (job === undefined || job.state === "running") return successor ? OK : NOT_FOUND;
+    const queue = this.#openQueue(job.queue, moment);
+    this.#backlog.change(queue, jobKey, { ...contentOf(job), ...due }, moment.time);
+    return OK;
   }
 
   #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { time }: Moment): void {
@@ -347,8 +372,9 @@ export class Jobs {
     const { attempt } = job;
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
-    if (attempt >= queue.maxAttempts) return this.#bury(released, failure, moment);
-    const delayMs = retryDelay(queue, attempt, `${moment.index}/${attempt}/${jobKey}`);
+    const limits = limitsFor(queue, job);
+    if (attempt >= limits.maxAttempts) return this.#bury(released, failure, moment);
+    const delayMs = retryDelay(limits, attempt, `${moment.index}/${attempt}/${jobKey}`);
     this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
   }
 
@@ -376,9 +402,16 @@ export class Jobs {
     for (const [letterKey, letter] of found) {
       const jobKey = keyOfJob(name, letter.id);
       if (this.records.jobs.get(jobKey) !== undefined) continue;
+      // Older data must not run after newer data. But the steps that a saga has started must still be undone.
+      const isSuperseded = this.deadLetters.isSuperseded(jobKey, letterKey);
+      if (isSuperseded && letter.progress === undefined) continue;
       const queue = this.#openQueue(name, moment);
       this.deadLetters.delete(queue, letterKey, letter);
-      const job = newJob({ ...letter, queue: name }, letter.progress, letter.isUndoing);
+      const job = newJob(
+        { ...letter, queue: name },
+        letter.progress,
+        letter.isUndoing || isSuperseded,
+      );
       this.#add(queue, jobKey, job, moment.time, moment);
       count += 1;
     }
@@ -413,6 +446,13 @@ export class Jobs {
     else this.#topics.delete(topic);
     return OK;
   }
+}
+
+function dueTimeOf(
+  { delayMs = 0, at }: Pick<EnqueueOperation, "delayMs" | "at">,
+  moment: Moment,
+): DueTime {
+  return { dueAt: delayMs === 0 ? moment.time : timeAfter(moment, delayMs), at };
 }
 
 function isFull(queue: Readonly<Queue> | undefined): boolean {

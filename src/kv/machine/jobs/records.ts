@@ -1,7 +1,7 @@
 /** The records of queues, jobs and workers. */
 
 import { PRIORITIES } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation, JobPriority } from "../../protocol/job-operations.ts";
+import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import type { QueueStatus, WorkerId } from "../../protocol/jobs.ts";
 import type { LinkedList, Links } from "../linked-records.ts";
@@ -46,14 +46,28 @@ export interface Level extends Lane {
 /** The ways to end a job from outside. Only the progress of a cancelled job is undone. */
 export type Withdrawal = "cancelled" | "deleted";
 
-/** A job that has not ended. */
-export interface Job extends Links {
-  readonly queue: string;
-  readonly id: string;
-  data: string;
+/** The data and the options of a job, except for its time. The last `enqueue` of its id replaces all of them. */
+export interface JobContent {
+  readonly data: string;
   readonly key: string | undefined;
   readonly priority: JobPriority;
   readonly group: string | undefined;
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+}
+
+/** Says when a job becomes due. */
+export interface DueTime {
+  /** Cluster time in milliseconds at which the job becomes due, unless it is an appointment. */
+  readonly dueAt: number;
+  /** The appointment, in milliseconds since 1970. */
+  readonly at: number | undefined;
+}
+
+/** A job that has not ended. */
+export interface Job extends JobContent, Links {
+  readonly queue: string;
+  readonly id: string;
   /** "blocked": the job is due, but another job holds its key. */
   state: "delayed" | "blocked" | "ready" | "running";
   /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
@@ -77,15 +91,7 @@ export interface Job extends Links {
 }
 
 /** A job that waits until another one with the same id has ended. */
-export interface Successor {
-  readonly data: string;
-  readonly key: string | undefined;
-  readonly priority: JobPriority;
-  readonly group: string | undefined;
-  /** Cluster time in milliseconds at which the job becomes due, unless it is an appointment. */
-  readonly dueAt: number;
-  readonly at: number | undefined;
-}
+export interface Successor extends JobContent, DueTime {}
 
 export interface Worker {
   readonly queue: string;
@@ -110,19 +116,23 @@ export function keyOfWorker({ lease, request }: WorkerId): string {
   return `${lease}/${request}`;
 }
 
+/** Returns the content of an operation, a job or a dead letter. */
+export function contentOf(source: Omit<EnqueueOperation, "type" | "queue" | "id">): JobContent {
+  const { data, key, priority = "normal", group, nonce, limits } = source;
+  return { data, key, priority, group, nonce, limits };
+}
+
 /** Returns a job that is not in any list yet. */
 export function newJob(
-  { queue, id, data, key, priority = "normal", group, at }: Omit<EnqueueOperation, "type">,
+  source: Omit<EnqueueOperation, "type">,
   progress?: string,
   isUndoing: boolean = false,
 ): Job {
+  const { queue, id, at } = source;
   return {
     queue,
     id,
-    data,
-    key,
-    priority,
-    group,
+    ...contentOf(source),
     state: "ready",
     time: 0,
     at,
