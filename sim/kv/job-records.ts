@@ -80,6 +80,7 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     key,
     priority,
     group: job.group,
+    saga: job.saga,
     state,
     at,
     attempt,

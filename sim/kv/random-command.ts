@@ -165,7 +165,13 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       return { type: "finish", ...worker, ends };
     }
     case "record":
-      return { type: "record", ...worker, claim: rng.between(1, 4), progress: "p" };
+      return {
+        type: "record",
+        ...worker,
+        claim: rng.between(1, 4),
+        progress: "p",
+        step: rng.pick(["s", "t"]),
+      };
     case "leave":
       return { type: "leave", ...worker };
     case "redrive":

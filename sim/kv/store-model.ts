@@ -190,6 +190,9 @@ export class StoreModel {
         const job = jobs.claimed(command, command.claim);
         if (job === undefined || job.withdrawal !== undefined) return LOST;
         job.progress = command.progress;
+        const { step = job.saga?.step } = command;
+        if (step !== job.saga?.step)
+          Object.assign(job, { attempt: 1, saga: { cause: job.saga?.cause, step } });
         return OK;
       }
       case "finish":

@@ -43,7 +43,11 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   const added = await Promise.allSettled(
     Array.from({ length: 6 }, () => {
       const data = { isSaga: rng.chance(300_000), isPoison: rng.chance(150_000), key: keyFor(rng) };
-      return queue.enqueue(data, { key: data.key, timeoutMs: CALL_MS });
+      return queue.enqueue(data, {
+        key: data.key,
+        group: rng.pick([undefined, "g", "h"]),
+        timeoutMs: CALL_MS,
+      });
     }),
   );
   const count = added.filter(({ status }) => status === "fulfilled").length;
@@ -126,10 +130,13 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
   const steps = Bookings.steps.map((name): SagaStep<JobData> => {
     return {
       name,
-      async run({ isPoison }, { id, signal }) {
+      async run({ isPoison }, { id, signal, retryAfter, fail }) {
         await pass({ signal });
+        if (rng.chance(100_000)) return retryAfter(rng.below(200));
         bookings.book(id);
-        if (isPoison && name === Bookings.steps.at(-1)) throw new Error("the step fails");
+        if (!isPoison || name !== Bookings.steps.at(-1)) return;
+        if (rng.chance(300_000)) return fail("the step fails for good");
+        throw new Error("the step fails");
       },
       async undo(_, { id, signal }) {
         await pass({ signal });
@@ -151,6 +158,7 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
     if (data.isSaga) return runSteps(job, tx);
     await pass(job);
     if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
+    if (rng.chance(100_000)) return job.retryAfter(rng.below(200));
     if (data.isPoison || rng.chance(100_000)) throw new Error("the job fails");
   };
 }

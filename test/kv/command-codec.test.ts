@@ -128,7 +128,10 @@ const EXAMPLES: {
   ],
   work: [[{ type: "work", ...worker, queue: "q", concurrency: 10 }, "00 95 a4776f726b 0502a1710a"]],
   record: [
-    [{ type: "record", ...worker, claim: 7, progress: "[]" }, "00 95 a67265636f7264 050207a25b5d"],
+    [
+      { type: "record", ...worker, claim: 7, progress: "[]", step: "s" },
+      "00 96 a67265636f7264 050207a25b5da173",
+    ],
   ],
   finish: [
     [

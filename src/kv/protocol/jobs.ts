@@ -126,9 +126,9 @@ export const jobCommands = {
     result: resultOf<Bare<"ok" | "lost" | "refused" | "overloaded">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Saves the progress of a claimed job: a text that the next attempt gets. */
+  /** Saves the progress of a claimed job: a text that the next attempt gets. With a new `step`, the present attempt counts as the first one. */
   record: command({
-    fields: { ...leaseRequest, claim, progress: dataRule },
+    fields: { ...leaseRequest, claim, progress: dataRule, step: optional(textUpTo(64)) },
     result: resultOf<Bare<"ok" | "lost">>(),
     whenDiskIsFull: "use-reserve",
   }),
@@ -290,6 +290,12 @@ export interface WorkerNews {
   readonly aborts?: number;
 }
 
+/** The step that a saga executes or undoes, and the failure because of which it is undone. */
+export interface SagaPosition {
+  readonly step: string;
+  readonly cause: string | undefined;
+}
+
 /** A job that has failed for the last time. */
 export interface DeadLetter {
   readonly id: string;
@@ -302,6 +308,7 @@ export interface DeadLetter {
   /** Number of attempts. */
   readonly attempt: number;
   readonly progress: string | undefined;
+  readonly saga: SagaPosition | undefined;
   /** Whether the progress was being undone. */
   readonly isUndoing: boolean;
   /** The moment in milliseconds since 1970 at which the job became a dead letter, by the wall clock of its last worker. */

@@ -205,7 +205,8 @@ class Run {
       case "record": {
         const worker = this.#workerAt(step.at);
         const claims = this.model.jobs.worker(worker)?.claims ?? 1;
-        return { type: "record", ...worker, claim: Math.max(1, claims - step.back), progress: "p" };
+        const claim = Math.max(1, claims - step.back);
+        return { type: "record", ...worker, claim, progress: "p", step: `s${step.back % 2}` };
       }
       case "grant-lease":
         return { ...step, host: "host", process: 1, wallTime: 0 };

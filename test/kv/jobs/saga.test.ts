@@ -4,6 +4,7 @@ import { afterEach, expect, test } from "vitest";
 import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
 import { saga } from "../../../src/kv/client/jobs/saga.ts";
 import type { SagaContext, SagaStep } from "../../../src/kv/client/jobs/saga.ts";
+import { pause } from "../../../src/util/scope.ts";
 import { abortOf, WorkerWorld } from "../support/workers.ts";
 
 let world: WorkerWorld;
@@ -228,6 +229,86 @@ test("store rule 53: a saga with a recorded step that the code does not have is 
   await clock.advance(100);
   expect(steps).toEqual(["flight", "hotel", "hotel"]);
   expect(await world.counts()).toEqual({ finished: 1 });
+});
+
+test("store rule 84: five steps that each fail once are not undone", async () => {
+  const { clock } = await start();
+  const failed = new Set<string>();
+  const attempts: number[] = [];
+  const run: SagaStep["run"] = (_, { id, attempt }) => {
+    attempts.push(attempt);
+    return failed.size < failed.add(id).size ? fail() : undefined;
+  };
+  world.work(saga(["a", "b", "c", "d", "e"].map((name) => step(name, { run }))));
+  await world.enqueue("a");
+  await clock.advance(1_000);
+  expect(await world.counts()).toEqual({ finished: 1 });
+  expect(attempts).toEqual([1, 2, 1, 2, 1, 2, 1, 2, 1, 2]);
+});
+
+test("store rule 84: a saga is no dead letter if each undo fails once", async () => {
+  const { clock, events } = await start();
+  const failed = new Set<string>();
+  const undo: SagaStep["undo"] = (_, { id }) =>
+    failed.size < failed.add(id).size ? fail() : undefined;
+  world.work(saga([step("a", { undo }), step("b", { undo }), step("c", { run: fail, undo })]));
+  await world.enqueue("a");
+  await clock.advance(1_000);
+  expect(await world.counts()).toEqual({ undone: 1 });
+  expect(events.filter((event) => event.startsWith("dead"))).toEqual([]);
+});
+
+test("store rule 84: timeoutMs limits each step, and not all of them together", async () => {
+  const { clock } = await start();
+  await world.configure({ maxAttempts: 1, timeoutMs: 1_000 });
+  const run = (): Promise<void> => pause(clock, 700);
+  world.work(
+    saga([
+      step("a", { run }),
+      step("b", { run }),
+      step("c", { run: (_, { signal }) => abortOf(signal) }),
+      step("d"),
+    ]),
+  );
+  await world.enqueue("a");
+  await clock.advance(2_300);
+  expect(steps).toEqual(["a", "b", "c"]);
+  await clock.advance(300);
+  expect(steps.slice(3)).toEqual(["undo c", "undo b", "undo a"]);
+});
+
+test("store rule 85: a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
+  const { clock } = await start();
+  await world.configure({ maxAttempts: 1 });
+  const run: SagaStep["run"] = (_, { retryAfter }) =>
+    steps.at(-1) === steps.at(-2) ? undefined : retryAfter(100);
+  world.work(saga([step("a", { run, undo: run }), step("b", { run: fail })]));
+  await world.enqueue("a");
+  await clock.advance(1_000);
+  expect(steps).toEqual(["a", "a", "b", "undo b", "undo a", "undo a"]);
+  expect(await world.counts()).toEqual({ undone: 1 });
+});
+
+test("store rule 85 and store rule 86: a step can fail for good, and the saga says at which step it was undone and why", async () => {
+  const { clock, members } = await start();
+  const { jobs } = members.store;
+  let isFixed = false;
+  const undo: SagaStep["undo"] = (_, context) => (isFixed ? undefined : context.fail("no refund"));
+  const hotel = step("hotel", { run: (_, context) => context.fail("no rooms") });
+  world.work(saga([step("flight", { undo }), hotel, step("car")]));
+  await world.enqueue("a");
+  await clock.advance(1_000);
+  expect(steps).toEqual(["flight", "hotel", "undo hotel", "undo flight"]);
+  const cause = 'the step "hotel" has failed: no rooms';
+  expect(jobs.deadLetters.latest("q", "a")?.reason).toBe(
+    `the undo of the step "flight" has failed: no refund; the saga is undone because ${cause}`,
+  );
+  isFixed = true;
+  await members.execute((moment) =>
+    members.store.executeForJobs({ type: "redrive", queue: "q", id: undefined }, moment),
+  );
+  await clock.advance(1_000);
+  expect(await world.counts()).toEqual({ undone: 1 });
 });
 
 test("a result that is not plain data or too large fails the attempt, and the reason names the step", async () => {

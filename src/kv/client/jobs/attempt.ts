@@ -72,7 +72,8 @@ export class JobAttempt implements KvJob {
   /** The last progress that the job has recorded. */
   progress: string | undefined;
   readonly #clock: Clock;
-  readonly #save: (progress: string) => Promise<boolean>;
+  readonly #save: (progress: string, step: string | undefined) => Promise<boolean>;
+  #attempt: number;
   /** Why the attempt was aborted. */
   #reason: RaftError | undefined;
   /** Only created if the handler reads `signal`. */
@@ -86,11 +87,16 @@ export class JobAttempt implements KvJob {
   #stopWaiting: () => void = () => undefined;
 
   /** `save` records progress. It returns false if the claim is lost. */
-  constructor(job: ClaimedJob, clock: Clock, save: (progress: string) => Promise<boolean>) {
+  constructor(
+    job: ClaimedJob,
+    clock: Clock,
+    save: (progress: string, step: string | undefined) => Promise<boolean>,
+  ) {
     this.job = job;
     this.progress = job.progress;
     this.#clock = clock;
     this.#save = save;
+    this.#attempt = job.attempt;
   }
 
   get id(): string {
@@ -108,7 +114,12 @@ export class JobAttempt implements KvJob {
   }
 
   get attempt(): number {
-    return this.job.attempt;
+    return this.#attempt;
+  }
+
+  /** Whether the handler has called `deadLetter` or `retryAfter`. */
+  get hasChosenEnd(): boolean {
+    return this.#end !== undefined;
   }
 
   get signal(): AbortSignal {
@@ -135,9 +146,16 @@ export class JobAttempt implements KvJob {
     this.#end = { claim: this.job.claim, type: "undone" };
   }
 
-  /** Saves progress for the next attempts. Rejects if the signal has aborted, but even then tries to save the progress. */
-  async record(progress: string): Promise<void> {
-    const isSaved = await this.#save(progress);
+  /**
+   * Saves progress for the next attempts. `step` names a step that begins now, with its own attempts and time limit. Rejects if the signal has
+   * aborted, but even then tries to save the progress.
+   */
+  async record(progress: string, step: string | undefined): Promise<void> {
+    const isSaved = await this.#save(progress, step);
+    if (isSaved && step !== undefined) {
+      this.#attempt = 1;
+      this.#startTimer();
+    }
     if (this.#reason !== undefined) throw this.#reason;
     if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
     this.progress = progress;
@@ -145,12 +163,7 @@ export class JobAttempt implements KvJob {
 
   /** Waits for the handler. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
   async waitFor(handler: Promise<Outcome>): Promise<Outcome | undefined> {
-    const { timeoutMs } = this.job;
-    if (timeoutMs !== undefined && this.#reason === undefined) {
-      const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
-      const late = new RaftError("RAFT_TIMEOUT", text);
-      this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late));
-    }
+    this.#startTimer();
     const stopped = new Promise<undefined>((resolve) => {
       this.#stopWaiting = () => resolve(undefined);
     });
@@ -158,6 +171,15 @@ export class JobAttempt implements KvJob {
     this.#hasHandlerEnded = true;
     this.#timer?.cancel();
     return outcome;
+  }
+
+  #startTimer(): void {
+    const { timeoutMs } = this.job;
+    if (timeoutMs === undefined || this.#reason !== undefined || this.#hasHandlerEnded) return;
+    const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
+    const late = new RaftError("RAFT_TIMEOUT", text);
+    this.#timer?.cancel();
+    this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late));
   }
 
   /** Aborts the signal of the handler. Has no effect if the handler has ended or was aborted before. */

@@ -27,6 +27,15 @@ export interface SagaContext {
   readonly signal: AbortSignal;
   /** The values that the earlier steps have returned, by name. */
   readonly results: Readonly<Record<string, unknown>>;
+  /** Number of this attempt, starting at 1. Each `run` and each `undo` has its own count. */
+  readonly attempt: number;
+  /** Like `KvJob.retryAfter`: this function is called again later, and its value is ignored. */
+  readonly retryAfter: (delayMs: number) => void;
+  /**
+   * Makes the step fail for good when its function has returned or thrown. In `run`, the saga is undone without further attempts. In `undo`, it
+   * becomes a dead letter.
+   */
+  readonly fail: (reason: string) => void;
 }
 
 /** A step of a saga. */
@@ -69,7 +78,7 @@ const listRule = must(
  * ]), { signal: shutdown });
  * ```
  *
- * If the job fails for the last time, its steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
+ * Each step has the `maxAttempts` and the `timeoutMs` of the job. If one fails for the last time, the steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
  * `redrive` continues with this `undo`.
  */
 export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandler<Data> {
@@ -107,13 +116,14 @@ async function run<Data>(
     if (recorded[at]?.hasEnded === true) continue;
     recorded[at] = { name, hasEnded: false };
     // This also records the end of the previous step.
-    await record(job, recorded);
+    await record(job, recorded, name);
     const result = await step.run(job.data, contextOf(job, name, recorded));
+    if (job.hasChosenEnd) return;
     if (result !== undefined) jsonFrom(`the result of the step ${format(name)}`, result);
     recorded[at] = { name, hasEnded: true, ...(result !== undefined && { result }) };
+    // Otherwise, the start of the next step or the end of the job ends this step.
+    if (job.signal.aborted) await record(job, recorded);
   }
-  // Otherwise, the end of the job also ends the last step.
-  if (job.signal.aborted) await record(job, recorded);
 }
 
 /** Undoes all recorded steps, the last one first. */
@@ -126,19 +136,32 @@ async function undo<Data>(
     const { name } = last;
     const step = steps.find((each) => each.name === name);
     await step?.undo?.(job.data, contextOf(job, name, recorded));
-    if (recorded.length > 0) await record(job, recorded);
+    if (job.hasChosenEnd) return;
+    const next = recorded.at(-1);
+    if (next !== undefined) await record(job, recorded, next.name);
   }
   job.undone();
 }
 
-async function record(job: JobAttempt, recorded: readonly RecordedStep[]): Promise<void> {
+async function record(
+  job: JobAttempt,
+  recorded: readonly RecordedStep[],
+  step?: string,
+): Promise<void> {
   const progress = jsonFrom("the list of recorded steps", recorded);
-  if (progress !== job.progress) await job.record(progress);
+  if (progress !== job.progress) await job.record(progress, step);
 }
 
 function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {
   const ended = recorded.filter(({ hasEnded }) => hasEnded);
   const results = Object.fromEntries(ended.map((step) => [step.name, step.result]));
-  const idempotencyKey = uuidOf(`${job.idempotencyKey}/${name}`);
-  return { id: `${job.id}/${name}`, idempotencyKey, signal: job.signal, results };
+  return {
+    id: `${job.id}/${name}`,
+    idempotencyKey: uuidOf(`${job.idempotencyKey}/${name}`),
+    signal: job.signal,
+    results,
+    attempt: job.attempt,
+    retryAfter: (delayMs) => job.retryAfter(delayMs),
+    fail: (reason) => job.deadLetter(reason),
+  };
 }

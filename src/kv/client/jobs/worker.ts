@@ -234,7 +234,9 @@ class Registration {
   /** Runs a job once. */
   async #run(job: ClaimedJob): Promise<void> {
     const { queue, handler, ids } = this.#worker.settings;
-    const attempt = new JobAttempt(job, this.#clock, (progress) => this.#record(job, progress));
+    const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
+      this.#record(job, progress, step),
+    );
     this.#attempts.add(attempt);
     const about = { queue, id: job.id, attempt: job.attempt };
     reportJob({ ...about, type: "started" });
@@ -250,8 +252,8 @@ class Registration {
     this.#noteIdle();
   }
 
-  async #record({ claim }: ClaimedJob, progress: string): Promise<boolean> {
-    const command = { type: "record", ...this.#id, claim, progress } as const;
+  async #record({ claim }: ClaimedJob, progress: string, step?: string): Promise<boolean> {
+    const command = { type: "record", ...this.#id, claim, progress, step } as const;
     const result = await this.#lease.insist((signal) => this.#call(command, signal));
     return result?.status === "ok";
   }

@@ -66,14 +66,14 @@ export class DeadLetters {
    * would otherwise stop the queue. `diedAt`: the time in milliseconds since 1970.
    */
   add(queue: Queue, jobKey: string, job: Job, reason: string, diedAt: number): void {
-    const { id, attempt, progress, isUndoing } = job;
+    const { id, attempt, progress, saga, isUndoing } = job;
     const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
     const previous = this.#letters.get(previousKey);
     if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
       this.delete(queue, previousKey, previous);
     queue.dead += 1;
     queue.deaths += 1;
-    const letter = { id, ...contentOf(job), reason, attempt, progress, isUndoing, diedAt };
+    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
     this.#letters.set(letterKey(queue.name, queue.deaths), letter);
     const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
     this.#ids.set(jobKey, { positions: [...positions, queue.deaths], supersededUpTo });

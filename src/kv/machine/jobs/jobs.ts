@@ -22,6 +22,7 @@ import { DeadLetters } from "./dead-letters.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
 import { contentOf, JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
 import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
+import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
 import { changeSettings, limitsFor } from "./settings.ts";
 import { Workers } from "./workers.ts";
 import type { ReleasedJob } from "./workers.ts";
@@ -295,10 +296,12 @@ export class Jobs {
     this.#add(queue, jobKey, next, successor.dueAt, moment);
   }
 
-  #record({ claim, progress, ...worker }: KvCommand<"record">): ResultOf<"record"> {
+  #record({ claim, progress, step, ...worker }: KvCommand<"record">): ResultOf<"record"> {
     const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
     if (jobKey === undefined || this.#isWithdrawn(jobKey)) return LOST;
-    this.records.jobs.linked(jobKey).progress = progress;
+    const job = this.records.jobs.linked(jobKey);
+    job.progress = progress;
+    enterStep(job, step);
     return OK;
   }
 
@@ -383,11 +386,13 @@ export class Jobs {
     const { queue, jobKey } = released;
     const job = this.records.jobs.linked(jobKey);
     if (job.progress !== undefined && !job.isUndoing && !isFinal) {
+      noteCause(job, reason);
       job.isUndoing = true;
       job.attempt = 0;
       return this.#backlog.add(queue, jobKey, job, moment.time);
     }
-    this.deadLetters.add(queue, jobKey, job, reason, (holder?.epoch ?? 0) + moment.time);
+    const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
+    this.deadLetters.add(queue, jobKey, job, fullReason, (holder?.epoch ?? 0) + moment.time);
     this.#onDeath(queue.name);
     this.#remove(released, moment);
   }
@@ -412,6 +417,7 @@ export class Jobs {
         letter.progress,
         letter.isUndoing || isSuperseded,
       );
+      job.saga = letter.saga;
       this.#add(queue, jobKey, job, moment.time, moment);
       count += 1;
     }

@@ -3,7 +3,7 @@
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
-import type { QueueStatus, WorkerId } from "../../protocol/jobs.ts";
+import type { QueueStatus, SagaPosition, WorkerId } from "../../protocol/jobs.ts";
 import type { LinkedList, Links } from "../linked-records.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
@@ -83,6 +83,7 @@ export interface Job extends JobContent, Links {
   /** Key of the worker that runs the job. */
   worker: string | undefined;
   progress: string | undefined;
+  saga: SagaPosition | undefined;
   isUndoing: boolean;
   /** Whether there is a further job with this id, which waits until this one has ended. */
   hasSuccessor: boolean;
@@ -141,6 +142,7 @@ export function newJob(
     attempt: 0,
     worker: undefined,
     progress,
+    saga: undefined,
     isUndoing,
     hasSuccessor: false,
     withdrawal: undefined,
