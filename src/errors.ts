@@ -53,6 +53,9 @@ export const ERROR_CODES = [
   "RAFT_BAD_FRAME",
   "RAFT_SESSION_EXPIRED",
   "RAFT_LOST",
+  "RAFT_JOB_FAILED",
+  "RAFT_UNKNOWN_JOB",
+  "RAFT_NO_RESULT",
   "RAFT_INTERNAL",
 ] as const;
 

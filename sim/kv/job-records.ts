@@ -6,7 +6,9 @@ type Records = ReadonlyMap<string, object>;
 
 export function jobRecordsOf(
   model: NaiveJobs,
-): Readonly<Record<"queues" | "jobs" | "successors" | "workers" | "letters" | "topics", Records>> {
+): Readonly<
+  Record<"queues" | "jobs" | "successors" | "workers" | "letters" | "topics" | "finished", Records>
+> {
   const alive = model.jobs.filter(({ state }) => state !== "dead");
   const letters = model.jobs.filter(({ state }) => state === "dead");
   const topics = new Set(model.subscriptions.map(({ topic }) => topic));
@@ -33,6 +35,7 @@ export function jobRecordsOf(
         ];
       }),
     ),
+    finished: new Map(model.finished.jobs.map(({ queue, ...job }) => [`${queue}\0${job.id}`, job])),
     topics: new Map(
       [...topics].map((name) => {
         const subscribed = model.subscriptions.filter(({ topic }) => topic === name);
@@ -88,6 +91,8 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     isUndoing,
     nonce: job.nonce,
     limits: job.limits,
+    report: job.report,
+    error: job.error,
     time: since,
     holdsKey: isFirst && key !== undefined,
     hasSuccessor: successor !== undefined,

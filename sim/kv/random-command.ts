@@ -165,6 +165,8 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       return { type: "finish", ...worker, ends };
     }
     case "record":
+      if (rng.chance(500_000))
+        return { type: "report", ...worker, reports: [{ claim: rng.between(1, 4), report: "1" }] };
       return {
         type: "record",
         ...worker,
@@ -197,8 +199,9 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       const rate = { max: rng.pick([2, 5]), perMs: rng.pick([300, 1_000]) };
       const rateLimit = rng.pick([undefined, null, rate]);
       const limits = { maxRunning, rateLimit, timeoutMs: undefined };
+      const keep = { keepJobs: rng.pick([0, 2, null]), keepMs: rng.pick([1, 15_000, null]) };
       const retries = { maxAttempts: rng.between(1, 3), baseMs: rng.pick([10, 200]), maxMs: 300 };
-      return { type: "configure-queue", queue, ...retries, ...limits };
+      return { type: "configure-queue", queue, ...retries, ...limits, ...keep };
     }
     case "schedule":
       return randomScheduleCommand(rng);

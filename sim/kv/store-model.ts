@@ -195,6 +195,10 @@ export class StoreModel {
           Object.assign(job, { attempt: 1, saga: { cause: job.saga?.cause, step } });
         return OK;
       }
+      case "report":
+        for (const { claim, report } of command.reports)
+          Object.assign(jobs.claimed(command, claim) ?? {}, { report });
+        return OK;
       case "finish":
         return {
           status: "finished",

@@ -1,17 +1,13 @@
-/** Lists the queues, their jobs and the locks for the page. */
+/** Lists the queues and the locks for the page. */
 
 import type { CallOptions } from "../client/index.ts";
 import { systemClock } from "../index.ts";
-import type { KvClient, KvListedJob, KvListedLock } from "../kv/index.ts";
-import type { LockHolder, LockList, LockState, QueueJobs, QueueState } from "./state.ts";
+import type { KvClient, KvJobInfo, KvListedLock } from "../kv/index.ts";
+import type { LockHolder, LockList, LockState, QueueState } from "./state.ts";
 
 const MAX_QUEUES = 100;
-/** Maximum number of jobs that are read to find those that run. */
-const MAX_READ = 1000;
 /** Limits of the search for the next due job, which reads all jobs: number of queues, and of jobs in each. */
 const SEARCHED = { queues: 20, jobs: 100 };
-/** Maximum number of jobs, and of dead letters, that the page shows for a queue. */
-const MAX_JOBS = 50;
 
 export async function readQueues(
   client: KvClient,
@@ -22,7 +18,7 @@ export async function readQueues(
     ({ waiting, delayed, running }) => delayed > 0 && waiting + delayed + running <= SEARCHED.jobs,
   );
   const searched = small.slice(0, SEARCHED.queues).map(async ({ name }) => {
-    const jobs = await client.listJobs(name, { ...options, limit: SEARCHED.jobs });
+    const { jobs } = await client.queue(name).list({ ...options, state: "delayed" });
     return [name, nextDueIn(jobs)] as const;
   });
   const due = new Map(await Promise.all(searched));
@@ -33,42 +29,9 @@ export async function readQueues(
 }
 
 /** Returns the time until the next delayed job is due, or `undefined` if there is none. */
-export function nextDueIn(jobs: readonly KvListedJob[]): number | undefined {
-  const delayed = jobs.filter(({ state }) => state === "delayed");
-  return delayed.length === 0 ? undefined : Math.min(...delayed.map(dueIn));
-}
-
-function dueIn({ at, dueInMs = 0 }: KvListedJob): number {
-  return at === undefined ? dueInMs : Math.max(0, at.getTime() - systemClock.wallTime());
-}
-
-/** Returns the jobs of a queue (running, waiting, then delayed ones in the order in which they become due) and its oldest dead letters. */
-export async function readJobs(client: KvClient, queue: string): Promise<QueueJobs> {
-  const [jobs, letters] = await Promise.all([
-    client.listJobs(queue, { limit: MAX_READ }),
-    client.listDeadLetters(queue, { limit: MAX_JOBS }),
-  ]);
-  const order = ["running", "waiting", "delayed"];
-  const listed = jobs.map((job) => ({
-    id: job.id,
-    state: job.state,
-    durationMs: job.durationMs ?? dueIn(job),
-    attempt: job.attempt,
-    process: job.host === undefined ? undefined : `${job.process}@${job.host}`,
-  }));
-  const place = ({ state }: (typeof listed)[number]): number => order.indexOf(state);
-  const sorted = listed.toSorted(
-    (a, b) => place(a) - place(b) || (a.state === "delayed" ? a.durationMs - b.durationMs : 0),
-  );
-  return {
-    jobs: sorted.slice(0, MAX_JOBS),
-    deadLetters: letters.map(({ id, reason, attempts, diedAt }) => ({
-      id,
-      reason,
-      attempts,
-      diedAt: diedAt.getTime(),
-    })),
-  };
+export function nextDueIn(jobs: readonly Pick<KvJobInfo, "state" | "dueAt">[]): number | undefined {
+  const times = jobs.filter(({ state }) => state === "delayed").map(({ dueAt }) => Number(dueAt));
+  return times.length === 0 ? undefined : Math.max(0, Math.min(...times) - systemClock.wallTime());
 }
 
 /** Maximum number of holders and waiting processes that are read at a time. */

@@ -3,7 +3,7 @@
 import { isRaftError, messageOf } from "../errors.ts";
 import { valueFromJson, valueToJson } from "../kv/index.ts";
 import type { Expectation, KvClient, KvValue } from "../kv/index.ts";
-import { readJobs } from "./lists.ts";
+import { readJob, readJobs } from "./jobs.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
 import type { KeyChange, KeyPage, Playground, ShownKey } from "./state.ts";
 
@@ -33,6 +33,8 @@ export function answerGet(
       return answer(async () => (await readKey(client, field("key"))) ?? null);
     case "jobs":
       return answer(() => readJobs(client, field("queue")));
+    case "job":
+      return answer(async () => (await readJob(client, field("queue"), field("id"))) ?? null);
     default:
       return undefined;
   }

@@ -120,24 +120,26 @@ export interface QueueState {
   readonly nextDueMs: number | undefined;
 }
 
-/** The first jobs of a queue. */
-export interface QueueJobs {
-  readonly jobs: readonly {
-    readonly id: string;
-    readonly state: "waiting" | "delayed" | "running";
-    /** Time for which the job has waited or run, or in which it becomes due. */
-    readonly durationMs: number;
-    readonly attempt: number;
-    /** The process that runs the job. */
-    readonly process: string | undefined;
-  }[];
-  readonly deadLetters: readonly {
-    readonly id: string;
-    readonly reason: string;
-    readonly attempts: number;
-    /** In milliseconds since 1970. */
-    readonly diedAt: number;
-  }[];
+/** A job in the list of its queue. */
+export interface JobLine {
+  readonly id: string;
+  readonly state: string;
+  /** Time for which the job has had its state, or in which it becomes due. */
+  readonly durationMs: number;
+  readonly attempts: number;
+  /** The process that runs the job. */
+  readonly process: string | undefined;
+  /** The reason of the last failure. */
+  readonly error: string | undefined;
+}
+
+export type JobAction = "retry" | "cancel";
+
+/** A job that the user has opened. */
+export interface ShownJob {
+  readonly fields: readonly (readonly [name: string, text: string])[];
+  /** The actions that make sense in its state. */
+  readonly actions: readonly JobAction[];
 }
 
 /** The state of the page. The first event has all fields, and each later event those that have changed. */

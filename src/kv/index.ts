@@ -87,6 +87,8 @@ export type {
   WorkOptions,
 } from "./client/jobs/queue.ts";
 export type { KvEnqueued, NewJob } from "./client/jobs/enqueue-many.ts";
+export type { KvJobInfo, KvJobPage, ListJobsOptions } from "./client/jobs/lookups.ts";
+export type { JobState } from "./protocol/jobs.ts";
 export type { CronHandler, CronJob, CronOptions } from "./client/jobs/cron.ts";
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
@@ -107,7 +109,6 @@ export type { KvRegistration, RegisterOptions } from "./client/registry.ts";
 export type { KvService, PickOptions, ServiceInstance } from "./client/registry.ts";
 
 export type {
-  KvListedJob,
   KvListedLock,
   KvListedSchedule,
   ListLocksOptions,

@@ -295,9 +295,9 @@ describe("quorate jobs", () => {
       expect.stringMatching(/^d +waiting for \d+ m?s +0 +- +-$/),
     ]);
     expect(await jsonOfJobs("list", "trips")).toMatchObject([
-      { id: "a", state: "running", key: "k", process: process.pid, attempt: 1, dueInMs: null },
-      { id: "b", state: "delayed", process: null, durationMs: null, at: null },
-      { id: "c", dueInMs: null, at: "2100-01-01T00:00:00.000Z" },
+      { id: "a", state: "running", key: "k", process: process.pid, attempts: 1, dueAt: null },
+      { id: "b", state: "delayed", process: null, startedAt: null },
+      { id: "c", dueAt: "2100-01-01T00:00:00.000Z" },
       { id: "d", state: "waiting" },
     ]);
     expect(await jobs("delete", "trips", "b")).toMatchObject({ stdout: 'Deleted the job "b".\n' });
@@ -305,6 +305,30 @@ describe("quorate jobs", () => {
     expect(await jobs("delete", "trips", "b")).toEqual(missing);
     stopping.abort();
     await worked;
+  });
+
+  test("a job is shown with its data, progress and result", async () => {
+    const queue = client.queue("sums");
+    const stopping = new AbortController();
+    const worked = queue.work(
+      (job) => {
+        job.progress(100);
+        return { sum: 3 };
+      },
+      { signal: stopping.signal },
+    );
+    await queue.enqueue([1, 2], { id: "a" });
+    await queue.result("a");
+    stopping.abort();
+    await worked;
+
+    const { stdout } = await jobs("show", "sums", "a");
+    expect(stdout).toMatch(/^State: +done\nData: +\[1,2\]\nProgress: 100\nResult: +{"sum":3}\n/);
+    expect(await jsonOfJobs("show", "sums", "a")).toMatchObject({
+      result: { sum: 3 },
+      error: null,
+    });
+    expect(await jobs("show", "sums", "b")).toMatchObject({ code: 1, stdout: "" });
   });
 
   test("a command for a queue that does not exist names those that exist, and creates none", async () => {
@@ -334,8 +358,8 @@ describe("quorate jobs", () => {
     const [headings, line] = (await jobs("dead", "mail")).stdout.split("\n");
     expect(headings).toMatch(/^JOB +ATTEMPTS +DIED AT +REASON$/);
     expect(line).toMatch(/^a +1 +20\d\d-\S+Z +no address$/);
-    const diedAt = expect.stringMatching(/^20\d\d-\S+Z$/) as string;
-    const first = { id: "a", data: { of: "a" }, reason: "no\naddress", attempts: 1, diedAt };
+    const endedAt = expect.stringMatching(/^20\d\d-\S+Z$/) as string;
+    const first = { id: "a", data: { of: "a" }, error: "no\naddress", attempts: 1, endedAt };
     expect(await jsonOfJobs("dead", "mail")).toMatchObject([first, { id: "b" }, { id: "c" }]);
 
     expect((await jobs("redrive", "mail", "a")).stdout).toContain(

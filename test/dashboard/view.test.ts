@@ -112,22 +112,13 @@ test("the load is the sum of what the members have counted, also after the resta
   ]);
 });
 
-test("the next job is due after its delay, or at the time of its appointment", () => {
-  const job = { id: "j", key: undefined, priority: "normal", attempt: 0 } as const;
-  const common = {
-    ...job,
-    host: undefined,
-    process: undefined,
-    at: undefined,
-    durationMs: undefined,
-    dueInMs: undefined,
-  };
-  const running = { ...common, state: "running", durationMs: 10 } as const;
-  const delayed = { ...common, state: "delayed", dueInMs: 59_980 } as const;
-  const appointment = { ...delayed, dueInMs: undefined, at: new Date(Date.now() + 30_000) };
-  expect(nextDueIn([running])).toBeUndefined();
-  expect(nextDueIn([running, delayed])).toBe(59_980);
-  const dueIn = nextDueIn([running, delayed, appointment]);
+test("the next job is the delayed one that becomes due first", () => {
+  const waiting = { state: "waiting", dueAt: new Date(0) } as const;
+  const delayed = [60_000, 30_000].map(
+    (ms) => ({ state: "delayed", dueAt: new Date(Date.now() + ms) }) as const,
+  );
+  expect(nextDueIn([waiting])).toBeUndefined();
+  const dueIn = nextDueIn([waiting, ...delayed]);
   expect(dueIn).toBeGreaterThan(20_000);
   expect(dueIn).toBeLessThanOrEqual(30_000);
 });

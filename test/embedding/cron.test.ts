@@ -140,7 +140,7 @@ test("a cron job that no instance runs leaves one waiting job, and unschedule re
   stopping.abort();
   await service.clock.settle(running);
   await service.visit("00:01", "00:02", "00:03");
-  expect(await service.clock.settle(db.listJobs("cron/report"))).toHaveLength(1);
+  expect((await service.clock.settle(db.queue("cron/report").list())).jobs).toHaveLength(1);
   await service.clock.settle(db.unschedule("report"));
   expect(await service.clock.settle(db.listSchedules())).toEqual([]);
   expect(service.runs).toEqual([]);
@@ -168,7 +168,8 @@ test("old dead letters are deleted, so that a long series of failures does not s
   const queue = db.queue("cron/report");
   await service.clock.settle(Promise.all(Array.from({ length: 120 }, () => queue.enqueue({}))));
   await service.visit("00:01", "00:02");
-  const letters = await service.clock.settle(db.listDeadLetters("cron/report"));
+  const listing = db.queue("cron/report").list({ state: "dead", limit: 1_000 });
+  const { jobs: letters } = await service.clock.settle(listing);
   expect(letters.length).toBeLessThanOrEqual(101);
   expect(letters.at(-1)?.id).toBe("report/2030-01-01T00:02Z");
 });

@@ -168,7 +168,7 @@ describe("commands", () => {
     expect(error).toMatchObject({ outcome: "rejected", code: "RAFT_COMMAND_FAILED" });
     expect(error).not.toHaveProperty("when");
     expect((error as Error).stack).toMatch(/^RangeError: taken\n +at theCaller/);
-    expect(await done(client.listJobs("mail"))).toHaveLength(1);
+    expect((await done(client.queue("mail").list())).jobs).toHaveLength(1);
   });
 
   test("an error counts only if the reads of its run are current (embedding rule 3)", async () => {
@@ -223,7 +223,7 @@ describe("commands", () => {
     const error = await failure(call(client, odd, "wait"));
 
     expect(String(error)).toContain("odd.wait has returned a promise");
-    expect(await done(client.listJobs("mail"))).toEqual([]);
+    expect((await done(client.queue("mail").list())).jobs).toEqual([]);
   });
 
   test("the tables of a machine are keys that can be watched and can expire (embedding rule 5)", async () => {

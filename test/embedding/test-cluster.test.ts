@@ -200,8 +200,8 @@ test("a handler that hangs times out during advance, and its job becomes a dead 
 
   await db.advance(HOUR);
 
-  expect(await db.listDeadLetters("stuck")).toMatchObject([
-    { attempts: 2, reason: expect.stringContaining("longer than 60000 ms") },
+  expect((await db.queue("stuck").list({ state: "dead" })).jobs).toMatchObject([
+    { attempts: 2, error: expect.stringContaining("longer than 60000 ms") },
   ]);
 });
 

@@ -60,14 +60,12 @@ test("a client can wait for a lock for longer than ten seconds, and is listed af
 test("lists of more than 1,000 items are complete, or end at their limit", async () => {
   const { clock, a, stop } = await start();
   const names = Array.from({ length: 1_002 }, (_, at) => String(at)).toSorted();
-  await clock.settle(Promise.all(names.map((id) => a.queue("0").enqueue({}, { id }))));
   await clock.settle(Promise.all(names.map((name) => a.queue(name).configure({}))));
   await clock.settle(Promise.all(names.map((name) => a.lock(name).acquire())));
 
   for (const limit of [undefined, 1, 1_000, 1_001]) {
     const lists = [
       (await clock.settle(a.listQueues({ limit }))).map(({ name }) => name),
-      (await clock.settle(a.listJobs("0", { limit }))).map(({ id }) => id),
       (await clock.settle(a.listLocks({ limit }))).map(({ name }) => name),
     ];
     for (const list of lists) expect(list).toEqual(names.slice(0, limit));
@@ -80,7 +78,7 @@ test("the lists of a queue say when its jobs are due, and have dead letters of m
   const { clock, a, stop } = await start();
   const queue = a.queue("q");
   const at = new Date("2100-01-01");
-  const ids = Array.from({ length: 20 }, (_, n) => `dead ${n}`);
+  const ids = Array.from({ length: 80 }, (_, n) => `dead ${n}`);
   for (const id of ids) await clock.settle(queue.enqueue("x".repeat(16_000), { id }));
   const working = new AbortController();
   const worked = queue.work((job) => job.deadLetter("no"), { signal: working.signal });
@@ -91,15 +89,15 @@ test("the lists of a queue say when its jobs are due, and have dead letters of m
     await clock.settle(queue.enqueue({}, options));
   await clock.advance(5_000);
 
-  expect(await clock.settle(a.listJobs("q"))).toMatchObject([
-    { state: "waiting", durationMs: expect.closeTo(5_000, -3), dueInMs: undefined, at: undefined },
-    { state: "delayed", durationMs: undefined, dueInMs: expect.closeTo(55_000, -3), at: undefined },
-    { state: "delayed", durationMs: undefined, dueInMs: undefined, at },
+  const { jobs } = await clock.settle(queue.list());
+  expect(jobs.map(({ state, dueAt }) => [state, Number(dueAt) - clock.wallTime()])).toEqual([
+    ["waiting", expect.closeTo(-5_000, -3)],
+    ["delayed", expect.closeTo(55_000, -3)],
+    ["delayed", at.getTime() - clock.wallTime()],
   ]);
-  expect((await clock.settle(a.listDeadLetters("q"))).map(({ id }) => id)).toEqual(ids);
-  expect(await clock.settle(a.listDeadLetters("q", { limit: 1 }))).toMatchObject([
-    { reason: "no", attempts: 1 },
-  ]);
+  const dead = await clock.settle(queue.list({ state: "dead" }));
+  expect(dead.jobs.map(({ id }) => id)).toEqual(ids);
+  expect(dead.jobs[0]).toMatchObject({ error: "no", attempts: 1 });
   await stop();
 });
 

@@ -120,7 +120,7 @@ const EXAMPLES: {
   "configure-queue": [
     [
       { type: "configure-queue", queue: "q", ...settings },
-      "00 98 af636f6e6669677572652d7175657565 a1710501020392060704",
+      "00 9b af636f6e6669677572652d7175657565 a1710501020392060704 d40000d40000d40000",
     ],
   ],
   "pause-queue": [
@@ -133,10 +133,16 @@ const EXAMPLES: {
       "00 96 a67265636f7264 050207a25b5da173",
     ],
   ],
+  report: [
+    [
+      { type: "report", ...worker, reports: [{ claim: 7, report: "1" }] },
+      "00 94 a67265706f7274 0502919207a131",
+    ],
+  ],
   finish: [
     [
-      { ...finish, ends: [{ type: "done", claim: 7, operations: [get] }] },
-      "00 94 a666696e697368 05029193a4646f6e65079192a3676574a16b",
+      { ...finish, ends: [{ type: "done", claim: 7, operations: [get], result: "1" }] },
+      "00 94 a666696e697368 05029195a4646f6e65079192a3676574a16b a131d40000",
     ],
     [
       { ...finish, ends: [{ type: "failed", claim: 7, reason: "r" }] },
@@ -279,6 +285,8 @@ const done = (count: number) => ({
   type: "done",
   claim: 1,
   operations: Array.from({ length: count }, () => get),
+  result: undefined,
+  resultProblem: undefined,
 });
 
 function packed(value: unknown): unknown {

@@ -137,7 +137,7 @@ test("a defined queue works wherever its name does, and its jobs can contain byt
     tx.enqueue(mail, { to: "bob" });
     tx.publish(news, { to: "cat" });
   });
-  expect(await client.listJobs(mail)).toHaveLength(3);
+  expect((await client.queue(mail).list()).jobs).toHaveLength(3);
   expect(await client.listSchedules()).toMatchObject([{ queue: "mail" }]);
   const stop = new AbortController();
   const options = { signal: stop.signal, concurrency: 1 };

@@ -1,9 +1,11 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists the schedules. */
 
 import type { Command } from "commander";
+import { fieldsOfJob } from "../../dashboard/jobs.ts";
 import { isRaftError } from "../../errors.ts";
+import { systemClock } from "../../index.ts";
 import { KvClient, MAX_DEAD_LETTERS } from "../../kv/index.ts";
-import type { KvListedJob, KvListedQueue } from "../../kv/index.ts";
+import type { JobState, KvJobInfo, KvListedQueue } from "../../kv/index.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -17,6 +19,8 @@ interface Output extends Answer {
 
 /** Maximum number of queues that an error message names. */
 const MAX_NAMES = 20;
+
+const HOUR_MS = 3_600_000;
 
 export function jobs(command: Command): void {
   const parent = asClient(command)
@@ -41,6 +45,10 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
       "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed or running",
     )
     .action((queue = "") => run(queue, (client) => list(client, queue)));
+  parent
+    .command("show <QUEUE> <ID>")
+    .description("show a job with its data, progress, result and last error")
+    .action((queue, id) => run(queue, (client) => show(client, queue, id)));
   parent
     .command("dead <QUEUE>")
     .description("list the dead letters of a queue: jobs that have failed for the last time")
@@ -69,7 +77,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
 }
 
 async function list(client: KvClient, queue: string): Promise<Output> {
-  if (queue !== "") return outputOfJobs(queue, await client.listJobs(queue));
+  if (queue !== "") return outputOfJobs(queue, await allJobs(client, queue));
   const queues = await client.listQueues();
   const rows = queues.map((each) => {
     const { name, waiting, delayed, running, dead: deadLetters, finished, undone } = each;
@@ -77,9 +85,15 @@ async function list(client: KvClient, queue: string): Promise<Output> {
     return [name, stateOf(each), ...counts];
   });
   const text = rows.length === 0 ? "There are no queues." : tableWithHeadings(QUEUE_HEADINGS, rows);
-  const json = queues.map(({ baseMs, maxMs, rateLimit, timeoutMs, ...each }) => {
+  const json = queues.map(({ baseMs, maxMs, rateLimit, timeoutMs, ...rest }) => {
+    const { keepJobs, keepBytes: bytes, keepMs: ageMs, ...each } = rest;
     const limits = { rateLimit: rateLimit ?? null, timeoutMs: timeoutMs ?? null };
-    return { ...each, ...limits, backoff: { baseMs, maxMs } };
+    return {
+      ...each,
+      ...limits,
+      backoff: { baseMs, maxMs },
+      keep: { jobs: keepJobs, bytes, ageMs },
+    };
   });
   return { text, json };
 }
@@ -105,45 +119,71 @@ function stateOf(queue: KvListedQueue): string {
   return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
 }
 
-function outputOfJobs(queue: string, all: readonly KvListedJob[]): Output {
+async function allJobs(client: KvClient, queue: string, state?: JobState): Promise<KvJobInfo[]> {
+  const all: KvJobInfo[] = [];
+  let after: string | undefined;
+  do {
+    const page = await client.queue(queue).list({ state, after, limit: 1_000 });
+    all.push(...page.jobs);
+    after = page.next;
+  } while (after !== undefined);
+  return all;
+}
+
+/** Returns a job with `null` for each field that it does not have. */
+function jsonOf(job: KvJobInfo): object {
+  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, value ?? null]));
+}
+
+async function show(client: KvClient, queue: string, id: string): Promise<Output> {
+  const job = await client.queue(queue).get(id);
+  if (job === undefined) {
+    const problem = `the job ${JSON.stringify(id)} does not exist, or has finished and is not kept any more`;
+    return { problem, json: null, isEmpty: true };
+  }
+  const lines = fieldsOfJob(job).map(
+    ([name, text]) => `${name}:`.padEnd(10) + text.replaceAll(/\p{Cc}+/gu, " "),
+  );
+  return { text: lines.join("\n"), json: jsonOf(job) };
+}
+
+function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
   const rows = all.map((job) => {
-    const { id, attempt, key, host, process } = job;
+    const { id, attempts, key, host, process } = job;
     const owner = process === undefined ? "-" : `${process}@${host}`;
-    return [id, momentOf(job), String(attempt), owner, key ?? "-"];
+    return [id, momentOf(job), String(attempts), owner, key ?? "-"];
   });
   const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed or running.`;
-  const json = all.map(({ key, durationMs, dueInMs, at, host, process, ...job }) => ({
-    ...job,
-    key: key ?? null,
-    durationMs: durationMs ?? null,
-    dueInMs: dueInMs ?? null,
-    at: at ?? null,
-    host: host ?? null,
-    process: process ?? null,
-  }));
+  const json = all.map(jsonOf);
   const isEmpty = rows.length === 0;
   return { text: isEmpty ? none : tableWithHeadings(JOB_HEADINGS, rows), json, isEmpty };
 }
 
 const JOB_HEADINGS = ["JOB", "STATE", "ATTEMPTS", "PROCESS", "KEY"];
 
-function momentOf({ state, durationMs, dueInMs = 0, at }: KvListedJob): string {
-  if (durationMs !== undefined) return `${state} for ${durationOf(durationMs)}`;
-  return at === undefined ? `due in ${durationOf(dueInMs)}` : `due at ${at.toISOString()}`;
+function momentOf({ state, startedAt, dueAt = startedAt }: KvJobInfo): string {
+  const dueInMs = Number(dueAt) - systemClock.wallTime();
+  if (state !== "delayed") return `${state} for ${durationOf(Math.max(0, -dueInMs))}`;
+  if (dueInMs > HOUR_MS) return `due at ${dueAt?.toISOString()}`;
+  return `due in ${durationOf(Math.max(0, dueInMs))}`;
 }
 
 async function dead(client: KvClient, queue: string): Promise<Output> {
-  const letters = await client.listDeadLetters(queue);
-  const rows = letters.map(({ id, attempts, diedAt, reason }) => [
+  const letters = await allJobs(client, queue, "dead");
+  const rows = letters.map(({ id, attempts, endedAt, error = "" }) => [
     id,
     String(attempts),
-    diedAt.toISOString(),
-    reason.replaceAll(/\s+/g, " "),
+    endedAt?.toISOString() ?? "-",
+    error.replaceAll(/\s+/g, " "),
   ]);
   const none = `The queue ${JSON.stringify(queue)} has no dead letters.`;
   const headings = ["JOB", "ATTEMPTS", "DIED AT", "REASON"];
   const isEmpty = rows.length === 0;
-  return { text: isEmpty ? none : tableWithHeadings(headings, rows), json: letters, isEmpty };
+  return {
+    text: isEmpty ? none : tableWithHeadings(headings, rows),
+    json: letters.map(jsonOf),
+    isEmpty,
+  };
 }
 
 async function redrive(client: KvClient, queue: string, id: string | undefined): Promise<Output> {

@@ -1,9 +1,10 @@
 /** The queues, and the jobs of a queue that the user opens. */
 
-import type { DashboardState, QueueJobs, QueueState } from "../state.ts";
+import type { DashboardState, JobLine, QueueState } from "../state.ts";
 import { get } from "./connection.ts";
-import { count, duration, find, make, Rows, setText } from "./dom.ts";
+import { button, count, duration, find, make, Rows, setText } from "./dom.ts";
 import type { Row } from "./dom.ts";
+import { showJob } from "./job.ts";
 
 /** Interval at which the jobs of an open queue are read. */
 const INTERVAL_MS = 2000;
@@ -14,7 +15,10 @@ const NONE = "There are no queues. Programs add jobs with client.queue(name).enq
 
 const rows = new Rows<QueueState>(find("#queues ul"), ({ name }) => name, createRow);
 
-export function showQueues({ queues }: DashboardState): void {
+let mayChange = false;
+
+export function showQueues({ queues, allowsChanges }: DashboardState): void {
+  mayChange = allowsChanges;
   rows.show(queues ?? []);
   const isEmpty = queues?.length === 0;
   setText(find("#queues .empty"), isEmpty ? NONE : queues ? "" : "Not read yet.");
@@ -39,7 +43,8 @@ function createRow({ name }: QueueState): Row<QueueState> {
     ({ id, text }) => JSON.stringify([id, text.split(" ", 1)]),
     ({ id }) => {
       const place = make("span");
-      const element = make("li", "", make("b", "", id), " ", place);
+      const open = id === "" ? "" : button(id, () => showJob(name, id, mayChange));
+      const element = make("li", "", open, " ", place);
       return { element, update: ({ text }) => setText(place, text) };
     },
   );
@@ -71,24 +76,22 @@ interface Line {
 
 async function readLines(queue: string): Promise<readonly Line[]> {
   try {
-    const lines = linesOf(await get<QueueJobs>("jobs", { queue }));
+    const lines = (await get<readonly JobLine[]>("jobs", { queue })).map(lineOf);
     return lines.length === 0 ? [{ id: "", text: "No jobs." }] : lines;
   } catch (error) {
     return [{ id: "", text: String(error) }];
   }
 }
 
-function linesOf({ deadLetters, jobs }: QueueJobs): readonly Line[] {
-  return [
-    ...deadLetters.map(({ attempts, diedAt, id, reason }) => {
-      const tries = attempts === 1 ? "one attempt" : `${attempts} attempts`;
-      const ago = duration(Math.max(0, Date.now() - diedAt));
-      return { id, text: `died ${ago} ago after ${tries}: ${reason}` };
-    }),
-    ...jobs.map(({ attempt, durationMs, id, process, state }) => {
-      const time = `${state === "delayed" ? "due in" : `${state} for`} ${duration(durationMs)}`;
-      const tries = attempt > 1 ? `, attempt ${attempt}` : "";
-      return { id, text: `${time}${process === undefined ? "" : ` by ${process}`}${tries}` };
-    }),
-  ];
+function lineOf({ id, state, durationMs, attempts, process, error }: JobLine): Line {
+  const time = duration(durationMs);
+  if (state === "dead") {
+    const tries = attempts === 1 ? "one attempt" : `${attempts} attempts`;
+    return { id, text: `died ${time} ago after ${tries}: ${error}` };
+  }
+  const tries = attempts > 1 ? `, attempt ${attempts}` : "";
+  if (state === "delayed") return { id, text: `due in ${time}${tries}` };
+  if (state === "waiting") return { id, text: `waiting for ${time}${tries}` };
+  if (state === "running") return { id, text: `running for ${time} by ${process}${tries}` };
+  return { id, text: `${state} ${time} ago${tries}` };
 }

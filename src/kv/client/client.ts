@@ -29,7 +29,6 @@ import type { CronHandler, CronOptions } from "./jobs/cron.ts";
 import { JobIds, nameOf } from "../protocol/new-jobs.ts";
 import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
-import type { KvDeadLetter } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
@@ -56,14 +55,8 @@ import type {
 } from "./keys.ts";
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
 import type { GrantLeaseOptions, KvLease } from "./leases.ts";
-import { listDeadLetters, listJobs, listLocks, listQueues, listSchedules } from "./lists.ts";
-import type {
-  KvListedJob,
-  KvListedLock,
-  KvListedSchedule,
-  ListLocksOptions,
-  ListOptions,
-} from "./lists.ts";
+import { listLocks, listQueues, listSchedules } from "./lists.ts";
+import type { KvListedLock, KvListedSchedule, ListLocksOptions, ListOptions } from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient } from "./machines.ts";
@@ -408,7 +401,9 @@ export class KvClient implements AsyncDisposable {
    */
   queue(name: string): KvQueue;
   /** Returns a queue whose jobs have a type: that of the result of `defineQueue`, or the type argument. */
-  queue<Data extends Plain<Data>>(queue: QueueDefinition<Data> | string): KvQueue<Data>;
+  queue<Data extends Plain<Data>, Result = unknown>(
+    queue: QueueDefinition<Data, Result> | string,
+  ): KvQueue<Data, Result>;
   queue(queue: Named): KvQueue {
     return new KvQueue(this.#leases, this.#ids, nameOf(queue));
   }
@@ -469,16 +464,6 @@ export class KvClient implements AsyncDisposable {
   /** Returns the queues with their settings and the numbers of their jobs, in order of their names. */
   listQueues(options: ListOptions = {}): Promise<readonly QueueStatus[]> {
     return listQueues(this.#store, options);
-  }
-
-  /** Returns the jobs of a queue that are waiting, delayed or running, in order of their ids. */
-  listJobs(queue: Named, options: ListOptions = {}): Promise<readonly KvListedJob[]> {
-    return listJobs(this.#store, nameOf(queue), options);
-  }
-
-  /** Returns the dead letters that a queue has now, the oldest first. */
-  listDeadLetters(queue: Named, options: ListOptions = {}): Promise<readonly KvDeadLetter[]> {
-    return listDeadLetters(this.#store, nameOf(queue), options);
   }
 
   /** Returns the schedules in order of their names. */

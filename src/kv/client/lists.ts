@@ -1,16 +1,14 @@
-/** Lists queues, jobs, dead letters, schedules and locks. */
+/** Lists queues, schedules and locks. */
 
 import { readRules } from "../../client/calls.ts";
 import type { ReadCallOptions } from "../../client/options.ts";
 import { compareText } from "../../codec/text.ts";
 import { checkOptions, integer } from "../../util/check-options.ts";
-import type { JobStatus, QueueStatus } from "../protocol/jobs.ts";
+import type { QueueStatus } from "../protocol/jobs.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus } from "../protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
-import { deadLetterFrom } from "./jobs/queue.ts";
-import type { KvDeadLetter } from "./jobs/queue.ts";
 
 /** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
 export interface ListOptions extends ReadCallOptions {
@@ -22,16 +20,6 @@ export interface ListOptions extends ReadCallOptions {
 export interface ListLocksOptions extends ListOptions {
   /** Lists only the lock with this name. Default: all locks. */
   readonly name?: string | undefined;
-}
-
-/** A job that is not a dead letter. */
-export interface KvListedJob extends Omit<JobStatus, "time" | "at"> {
-  /** Time in milliseconds for which the job has been waiting or running. `undefined` if it is delayed. */
-  readonly durationMs: number | undefined;
-  /** Time in milliseconds until a delayed job is due, unless it has `at`. */
-  readonly dueInMs: number | undefined;
-  /** The option `at` of a job that is not due yet. */
-  readonly at: Date | undefined;
 }
 
 /** A schedule, without the data of its jobs. */
@@ -60,29 +48,6 @@ export function listQueues(
   return readPages(options, async (after: string | undefined, limit, rest) => {
     const { queues } = (await calls.ask({ type: "queues", after, limit }, rest)).answer;
     return [queues, queues[limit - 1]?.name];
-  });
-}
-
-export function listJobs(
-  calls: StoreCalls,
-  queue: string,
-  options: ListOptions,
-): Promise<readonly KvListedJob[]> {
-  return readPages(options, async (after: string | undefined, limit, rest) => {
-    const { jobs, time } = (await calls.ask({ type: "jobs", queue, after, limit }, rest)).answer;
-    return [jobs.map((job) => listedJob(job, time)), jobs[limit - 1]?.id];
-  });
-}
-
-export function listDeadLetters(
-  calls: StoreCalls,
-  queue: string,
-  options: ListOptions,
-): Promise<readonly KvDeadLetter[]> {
-  return readPages(options, async (after: number | undefined, _, rest) => {
-    const query = { type: "dead-letters", queue, after: after ?? 0, wait: false } as const;
-    const { letters, position } = (await calls.ask(query, rest)).answer;
-    return [letters.map(deadLetterFrom), letters.length === 0 ? undefined : position];
   });
 }
 
@@ -135,13 +100,6 @@ async function readPages<Item, Position>(
 }
 
 /** `now` is the cluster time in milliseconds. */
-function listedJob({ time, at, ...job }: JobStatus, now: number): KvListedJob {
-  const isDelayed = job.state === "delayed";
-  const durationMs = isDelayed ? undefined : Math.max(0, now - time);
-  const dueInMs = isDelayed && at === undefined ? Math.max(0, time - now) : undefined;
-  return { ...job, durationMs, dueInMs, at: dateOf(at) };
-}
-
 function listedLock({ since, ...entry }: LockEntry, now: number): KvListedLock {
   return { ...entry, durationMs: Math.max(0, now - since) };
 }

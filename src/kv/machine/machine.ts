@@ -137,7 +137,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   commandDue(cluster: LedCluster): KvCommand | undefined {
     this.#known = { time: cluster.time, at: this.#clock.now() };
     const { next } = this.#deadlines;
-    const isTickDue = next < Infinity && cluster.time >= Math.min(next, this.#time + MAX_IDLE_MS);
+    const isTickDue =
+      (next < Infinity && cluster.time >= Math.min(next, this.#time + MAX_IDLE_MS)) ||
+      cluster.time >= this.#jobs.finished.deadlines.next;
     return (
       this.#format.commandDue(cluster) ??
       // Before every command, everything expires that is due. A tick is the last choice, because one can be due each time.
@@ -197,6 +199,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     this.#format.load();
     this.#keys.load();
     await this.#deadlines.load();
+    await this.#jobs.finished.deadlines.load();
     await this.#schedules.load();
   }
 
@@ -232,7 +235,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
 
   #applyCommand(command: AppliedCommand): KvResult | Promise<KvResult> {
     this.#time = command.time;
-    if (command.time < this.#deadlines.next) return this.#execute(command);
+    const next = Math.min(this.#deadlines.next, this.#jobs.finished.deadlines.next);
+    if (command.time < next) return this.#execute(command);
     return this.#expire(command).then(() => this.#execute(command));
   }
 
@@ -322,6 +326,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
       else this.#jobs.onDeadline({ kind, id }, moment);
       await this.#onExpired();
     }
+    for await (const due of this.#jobs.finished.deadlines.takeDue(moment.time))
+      this.#jobs.onDeadline(due, moment);
     this.#assignReleased(moment);
     this.#reportChanges();
   }

@@ -1,6 +1,6 @@
 /** The commands and queries for queues and workers. */
 
-import { integer, NO_PROBLEMS, optional, trueOrFalse } from "../../util/check-options.ts";
+import { integer, NO_PROBLEMS, oneOf, optional, trueOrFalse } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
 import { arrayOf, fields, pack, unpack, variants } from "../../codec/rules.ts";
 import type { Fields, Variant } from "../../codec/rules.ts";
@@ -20,7 +20,7 @@ import type { Bare } from "./results.ts";
 import type { ScheduleStatus } from "./schedules.ts";
 import { adviceForAll, excessOf, operationList } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
-import { textUpTo } from "./values.ts";
+import { MAX_KEY_LENGTH, textUpTo } from "./values.ts";
 
 /** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
 export const MAX_CONCURRENCY = 1_000;
@@ -30,6 +30,29 @@ export const MAX_DEAD_LETTERS = 1_000;
 
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
 export const MAX_REASON_LENGTH = 1_000;
+
+/** Maximum number of finished jobs that a queue keeps, and their maximum size in bytes. */
+export const MAX_KEPT_JOBS = 10_000;
+export const MAX_KEPT_BYTES: number = 32 * 2 ** 20;
+
+/** Maximum length of the progress that a handler reports, as JSON text in UTF-16 code units. */
+export const MAX_REPORT_LENGTH = 1_000;
+
+/** All states of a job. */
+export const JOB_STATES = [
+  "waiting",
+  "delayed",
+  "running",
+  "dead",
+  "done",
+  "undone",
+  "cancelled",
+] as const;
+
+export type JobState = (typeof JOB_STATES)[number];
+
+/** The states of a job that never runs again. */
+export type FinishedState = "done" | "undone" | "cancelled";
 
 export const rateRules = { max: integer(1), perMs: integer(1, MAX_DELAY_MS) };
 
@@ -46,6 +69,10 @@ export const settingsRules = {
   rateLimit: optional(fields(rateRules)),
   /** Time in milliseconds after which the worker ends an attempt. By default, there is no limit. */
   timeoutMs: optional(integer(1, MAX_DELAY_MS)),
+  /** Number of finished jobs that are kept, their size in bytes, and their age in milliseconds. */
+  keepJobs: integer(0, MAX_KEPT_JOBS),
+  keepBytes: integer(0, MAX_KEPT_BYTES),
+  keepMs: integer(1, MAX_DELAY_MS),
 };
 
 /** The settings of a queue. */
@@ -59,6 +86,9 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   maxRunning: 100,
   rateLimit: undefined,
   timeoutMs: undefined,
+  keepJobs: 1_000,
+  keepBytes: 4 * 2 ** 20,
+  keepMs: 86_400_000,
 });
 
 /** Returns the rule for the change of a setting: `undefined` keeps its value, and `null` selects its default. */
@@ -85,7 +115,13 @@ const reason = textUpTo(MAX_REASON_LENGTH);
 
 const endTypes = {
   /** The handler has returned. The operations take effect together with the end. If one is refused, the attempt has failed. */
-  done: { claim, operations: operationList },
+  done: {
+    claim,
+    operations: operationList,
+    /** The JSON text of the value that the handler has returned, or else the reason why this value cannot be stored. */
+    result: optional(dataRule),
+    resultProblem: optional(reason),
+  },
   /** The attempt has failed. The job runs again, unless it has had too many attempts. */
   failed: { claim, reason },
   /** The job becomes a dead letter. If it has recorded progress, it is undone before, unless the end is final. */
@@ -102,6 +138,11 @@ const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
 
 /** The end of a claimed job. */
 export type JobEnd = Variant<typeof endTypes>;
+
+const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
+
+/** The progress that the handler of a claimed job has reported, as JSON text. */
+export type JobReport = Fields<typeof reportRules>;
 
 export const jobCommands = {
   /** Changes the settings of a queue that are given. */
@@ -131,6 +172,12 @@ export const jobCommands = {
     fields: { ...leaseRequest, claim, progress: dataRule, step: optional(textUpTo(64)) },
     result: resultOf<Bare<"ok" | "lost">>(),
     whenDiskIsFull: "use-reserve",
+  }),
+  /** Saves what handlers have reported about their progress. It is only shown. Reports of claims that have ended are ignored. */
+  report: command({
+    fields: { ...leaseRequest, reports: arrayOf(fields(reportRules), MAX_CONCURRENCY) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
   }),
   /** Ends jobs of a worker, in this order, with at most 1,024 operations together. The result has a status for each. */
   finish: command({
@@ -248,8 +295,15 @@ export const jobQueries = {
   },
   /** Asks for the queues after a name, in order of their names, or only for one `queue`. */
   queues: { after: optional(queueRule), limit, queue: optional(queueRule) },
-  /** Asks for the jobs of a queue after an id, in order of their ids. */
-  jobs: { queue: queueRule, after: optional(jobIdRule), limit },
+  /** Asks for the jobs of a queue in a state, or else for all that are waiting, delayed or running. `after` is `next` of the previous answer. */
+  jobs: {
+    queue: queueRule,
+    after: optional(textUpTo(2 * MAX_KEY_LENGTH)),
+    limit,
+    state: optional(oneOf(...JOB_STATES)),
+  },
+  /** Asks for the job with an id. With `since` of an earlier answer, waits until that job or a later one with its id has ended. */
+  job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
   /** Asks for the schedules after a name, in order of their names. */
   schedules: { after: optional(queueRule), limit },
 };
@@ -317,6 +371,8 @@ export interface DeadLetter {
   readonly limits: JobLimits | undefined;
   /** Whether a later job had the same id. */
   readonly isSuperseded: boolean;
+  /** The last progress that its handler has reported. */
+  readonly report?: string | undefined;
 }
 
 /** A part of the dead letters of a queue, the oldest first. */
@@ -344,28 +400,51 @@ export interface QueueStatus extends QueueSettings {
   readonly freeWorkers: number;
 }
 
-/** A job that is not a dead letter. */
+/** A job in any state. `data`, `report` and `result` are JSON texts. All times except `at` and `epoch` are cluster times in milliseconds. */
 export interface JobStatus {
   readonly id: string;
-  readonly state: "waiting" | "delayed" | "running";
-  /** Cluster time in milliseconds since which the job waits or runs, or at which it becomes due. An appointment has `at` instead. */
+  readonly state: JobState;
+  readonly data: string;
+  /** Since when the job has its state, or when it becomes due if it is delayed. An appointment has `at` instead. */
   readonly time: number;
   /** The moment in milliseconds since 1970 at which an appointment becomes due. */
-  readonly at: number | undefined;
+  readonly at?: number | undefined;
+  readonly addedAt?: number | undefined;
+  /** The start of the last attempt of a job that has finished. */
+  readonly startedAt?: number | undefined;
+  /** The moment in milliseconds since 1970 that the cluster time 0 stands for, by the wall clock of the worker. */
+  readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;
   /** Number of attempts that were counted so far. */
   readonly attempt: number;
-  /** The machine and the process that run the job. */
-  readonly host: string | undefined;
-  readonly process: number | undefined;
+  /** The machine and the process that run the job, or have finished it. */
+  readonly host?: string | undefined;
+  readonly process?: number | undefined;
+  readonly report: string | undefined;
+  readonly result?: string | undefined;
+  readonly resultProblem?: string | undefined;
+  /** The reason of the last failure. */
+  readonly error?: string | undefined;
+  readonly isSuperseded?: boolean | undefined;
 }
 
-/** A part of the jobs of a queue. */
+/** A part of the jobs of a queue. It can have fewer jobs than its limit, or none, although more follow. */
 interface JobList {
-  /** Cluster time in milliseconds of the last command. The jobs have the same clock. */
+  /** The current cluster time in milliseconds. */
   readonly time: number;
   readonly jobs: readonly JobStatus[];
+  /** Pass it as `after` to continue. `undefined` at the end of the list. */
+  readonly next: string | undefined;
+}
+
+/** The job with an id. */
+interface FoundJob {
+  /** The current cluster time in milliseconds. */
+  readonly time: number;
+  readonly job: JobStatus | undefined;
+  /** If the job has not ended: pass it in the next query, to wait for the last job that was added with this id. */
+  readonly since: number | undefined;
 }
 
 export type AnswerOfJobs =
@@ -373,4 +452,5 @@ export type AnswerOfJobs =
   | ({ readonly type: "dead-letters" } & DeadLetterList)
   | { readonly type: "queues"; readonly queues: readonly QueueStatus[] }
   | ({ readonly type: "jobs" } & JobList)
+  | ({ readonly type: "job" } & FoundJob)
   | { readonly type: "schedules"; readonly schedules: readonly ScheduleStatus[] };

@@ -15,16 +15,20 @@ import type { Rules } from "../../util/check-options.ts";
 import { randomHex } from "../../util/random.ts";
 import { limitRules, MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobOperation, JobPriority } from "./job-operations.ts";
+import { MAX_REPORT_LENGTH } from "./jobs.ts";
 import { textOf } from "./plain-data.ts";
 import type { Plain } from "./plain-data.ts";
 
 declare const DATA: unique symbol;
 
-/** The name of a queue, and the type of the data of its jobs. */
-export interface QueueDefinition<Data> {
+declare const RESULT: unique symbol;
+
+/** The name of a queue, and the types of the data and the results of its jobs. */
+export interface QueueDefinition<Data, Result = unknown> {
   readonly name: string;
-  /** Exists only for the compiler. */
+  /** These two exist only for the compiler. */
   readonly [DATA]: (data: Data) => Data;
+  readonly [RESULT]: Result;
 }
 
 /** The definition of a queue that accepts this data, and perhaps other data. */
@@ -37,16 +41,19 @@ export interface QueueFor<Data> {
 export type Named = string | { readonly name: string };
 
 /**
- * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs. Throws `RAFT_INVALID_OPTION`.
+ * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs, and with a second type the values
+ * of its handlers. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * const mail = defineQueue<{ order: number }>("mail");
  * await client.queue(mail).enqueue({ order: 7 });
  * ```
  */
-export function defineQueue<Data extends Plain<Data>>(name: string): QueueDefinition<Data> {
+export function defineQueue<Data extends Plain<Data>, Result = unknown>(
+  name: string,
+): QueueDefinition<Data, Result> {
   throwIfInvalid(queueRule("the name of a queue", name));
-  return Object.freeze({ name }) as QueueDefinition<Data>;
+  return Object.freeze({ name }) as QueueDefinition<Data, Result>;
 }
 
 /** Returns the name of a queue or a topic. The caller checks it. */
@@ -172,6 +179,15 @@ export function jsonFrom(name: string, value: unknown): string {
     "RAFT_TOO_LARGE",
     `${name} must have at most ${MAX_DATA_BYTES} bytes as JSON text`,
   );
+}
+
+/** Like `jsonFrom`, for the progress of a job, which has at most 1,000 characters. */
+export function reportFrom(value: unknown): string {
+  const options = { isSorted: false, maxLength: MAX_REPORT_LENGTH };
+  const text = orInvalid(() => textOf("the progress", value, options));
+  if (text !== undefined) return text;
+  const limit = `at most ${MAX_REPORT_LENGTH} characters as JSON text`;
+  throw rejection("RAFT_TOO_LARGE", `the progress must have ${limit}`);
 }
 
 /** Calls a function that converts data. Throws its errors as `RAFT_INVALID_COMMAND`, with `place` before the message. */

@@ -215,11 +215,13 @@ test("store rule 33: a query for dead letters waits for the next one, and can be
   expect(await store.query({ ...query, after: 1 })).toMatchObject({ position: 2, letters: [] });
 });
 
-test("store rule 34: a finished job leaves only a counter (bull#840)", async () => {
+test("store rule 34: a finished job that is not kept any more leaves only a counter (bull#840)", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
+  await store.configure({ keepJobs: 0 });
   const sizeAfter = async (jobs: number): Promise<number> => {
     await runJobs(store, worker, jobs);
+    await store.pass(20_000);
     let size = 0;
     for await (const chunk of store.store.machine.snapshot()) size += chunk.length;
     return size;
@@ -230,13 +232,16 @@ test("store rule 34: a finished job leaves only a counter (bull#840)", async () 
   expect(await sizeAfter(1_000)).toBeLessThan(size + 50);
 });
 
-test("store rule 34: jobs that finish before the next flush of a state on disk leave nothing to write (bull#840)", async () => {
+test("store rule 34: jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840)", async () => {
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
+  await store.configure({ keepJobs: 0 });
   await runJobs(store, worker, 10);
+  await store.pass(20_000);
   const unflushed = durable.unflushedBytes?.(0);
   expect(unflushed).toBeGreaterThan(0);
   await runJobs(store, worker, 500);
+  await store.pass(20_000);
   expect(durable.unflushedBytes?.(0)).toBe(unflushed);
 });
 

@@ -206,7 +206,7 @@ test("the lists of queues and jobs show their settings, states and processes, an
   expect(await store.claimed(worker)).toMatchObject([{ maxAttempts: 5, timeoutMs: 5 }]);
   const job = { time: 0, key: undefined, priority: "high" };
   const idle = { attempt: 0, host: undefined, process: undefined };
-  expect(await store.jobs()).toEqual([
+  expect(await store.jobs()).toMatchObject([
     { ...job, id: "a", state: "running", attempt: 1, host: "host", process },
     { ...job, id: "b", state: "waiting", ...idle },
   ]);

@@ -45,7 +45,7 @@ const operations = fc.array(
 );
 const reason = fc.constantFrom("x", "y");
 const end = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ type: of("done"), operations }) },
+  { weight: 6, arbitrary: fc.record({ type: of("done"), operations, result: option(data) }) },
   { weight: 8, arbitrary: fc.record({ type: of("failed"), reason }) },
   { weight: 2, arbitrary: fc.record({ type: of("dead"), reason, isFinal: fc.boolean() }) },
   { weight: 2, arbitrary: fc.record({ type: fc.constantFrom("undone", "returned") }) },
@@ -128,6 +128,9 @@ const action = fc.oneof(
         fc.constantFrom(undefined, null),
         fc.record({ max: fc.constantFrom(1, 5), perMs: fc.constantFrom(45, 1_000, 60_000) }),
       ),
+      keepJobs: fc.constantFrom(0, 2, 1_000),
+      keepBytes: fc.constantFrom(5, 1_000),
+      keepMs: fc.constantFrom(1, 60_000, 100_000),
       timeoutMs: fc.constant(undefined),
     }),
   },
@@ -283,6 +286,9 @@ class Run {
       const found = await actual.jobs(name);
       const letters = model.letters(name);
       compared.push([found, byId], [await actual.dead(name), letters.map(letterOf)]);
+      const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
+      const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
+      compared.push([kept.jobs, done.map(({ queue: _, ...job }) => job).toReversed()]);
       const known = model.queues.find((each) => each.name === name);
       if (known === undefined) continue;
       const { finished, undone, settings } = known;

@@ -6,6 +6,7 @@ import { isNativeError } from "node:util/types";
 import { messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
 import { format, integer, isObject, throwIfInvalid } from "../../../util/check-options.ts";
+import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
@@ -42,10 +43,18 @@ export interface KvJob<Data = unknown> {
    * `RAFT_INVALID_OPTION`.
    */
   retryAfter(delayMs: number): void;
+  /**
+   * Reports how far the job has come, for `KvQueue.get` and the page. Call it as often as you like: only the last value is sent, four times
+   * per second. It is plain data of at most 1,000 characters as JSON text. Otherwise this throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
+   */
+  progress(value: unknown): void;
 }
 
-/** Processes a job. The job is done when the function has returned, and runs again if it throws an error. */
-export type JobHandler<Data = unknown> = (job: KvJob<Data>, tx: TransactionWrites) => unknown;
+/** Processes a job. The job is done when the function has returned, and runs again if it throws an error. Its value is the result of the job. */
+export type JobHandler<Data = unknown, Result = unknown> = (
+  job: KvJob<Data>,
+  tx: TransactionWrites,
+) => Result | PromiseLike<Result>;
 
 /** The value that a handler has returned, or the error that it has thrown. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
@@ -70,7 +79,9 @@ export async function outcomeOf(call: () => unknown): Promise<Outcome> {
 export class JobAttempt implements KvJob {
   readonly job: ClaimedJob;
   /** The last progress that the job has recorded. */
-  progress: string | undefined;
+  recorded: string | undefined;
+  /** Gets the progress that the handler reports. */
+  onReport: ((claim: number, report: string) => void) | undefined;
   readonly #clock: Clock;
   readonly #save: (progress: string, step: string | undefined) => Promise<boolean>;
   #attempt: number;
@@ -93,7 +104,7 @@ export class JobAttempt implements KvJob {
     save: (progress: string, step: string | undefined) => Promise<boolean>,
   ) {
     this.job = job;
-    this.progress = job.progress;
+    this.recorded = job.progress;
     this.#clock = clock;
     this.#save = save;
     this.#attempt = job.attempt;
@@ -141,6 +152,11 @@ export class JobAttempt implements KvJob {
     this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
   }
 
+  progress(value: unknown): void {
+    const report = reportFrom(value);
+    if (!this.#hasHandlerEnded) this.onReport?.(this.job.claim, report);
+  }
+
   /** The job ends when the handler has returned, because its progress was undone. */
   undone(): void {
     this.#end = { claim: this.job.claim, type: "undone" };
@@ -158,7 +174,7 @@ export class JobAttempt implements KvJob {
     }
     if (this.#reason !== undefined) throw this.#reason;
     if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
-    this.progress = progress;
+    this.recorded = progress;
   }
 
   /** Waits for the handler. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
@@ -201,7 +217,7 @@ export class JobAttempt implements KvJob {
     }
     if (this.#end !== undefined) return this.#end;
     if ("error" in outcome) return { claim, type: "failed", reason: reasonFrom(outcome.error) };
-    return { claim, type: "done", operations };
+    return { claim, type: "done", operations, ...resultFrom(outcome.value) };
   }
 
   /** Returns what has become of the attempt. `result` is the answer of the members to `end`. */
@@ -213,7 +229,7 @@ export class JobAttempt implements KvJob {
     const reason = "reason" in result ? result.reason : "reason" in end ? end.reason : "";
     const isFinal = end.type === "dead" && end.isFinal;
     const isLast = end.type === "dead" || this.attempt >= this.job.maxAttempts;
-    const isUndoneNext = this.progress !== undefined && !this.job.isUndoing && !isFinal;
+    const isUndoneNext = this.recorded !== undefined && !this.job.isUndoing && !isFinal;
     return { type: isLast && !isUndoneNext ? "dead" : "failed", reason };
   }
 }
@@ -225,6 +241,16 @@ export class JobAttempt implements KvJob {
 export function uuidOf(text: string): string {
   const hex = createHash("sha256").update(text).digest("hex");
   return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
+}
+
+/** Converts the value of a handler. Many handlers return something by chance, such as a `Response`, so no value makes the job fail. */
+function resultFrom(value: unknown): { result?: string; resultProblem?: string } | undefined {
+  if (value === undefined) return undefined;
+  try {
+    return { result: jsonFrom("the result", value) };
+  } catch (error) {
+    return { resultProblem: reasonFrom(error) };
+  }
 }
 
 /** Returns the text that the members store for an error or another value. */

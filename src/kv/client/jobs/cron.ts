@@ -7,7 +7,7 @@ import type { Scope } from "../../../util/scope.ts";
 import { cronRule } from "../../protocol/cron.ts";
 import { queueRule } from "../../protocol/job-operations.ts";
 import type { ClientLeases } from "../leases.ts";
-import { listDeadLetters, listSchedules } from "../lists.ts";
+import { listSchedules } from "../lists.ts";
 import type { TransactionWrites } from "../transactions.ts";
 import { reasonFrom } from "./attempt.ts";
 import type { JobAttempt, KvJob } from "./attempt.ts";
@@ -166,10 +166,11 @@ class RunningCron {
     const time = id.startsWith(`${name}/`) ? Date.parse(id.slice(name.length + 1)) : NaN;
     const scheduledAt = new Date(time || this.#leases.settings.clock.wallTime());
     const deadLetter = (reason: string): void => job.deadLetter(reason);
+    const progress = (value: unknown): void => job.progress(value);
     const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
     try {
       return await handler(
-        { id, idempotencyKey, attempt, signal, scheduledAt, deadLetter, retryAfter },
+        { id, idempotencyKey, attempt, signal, scheduledAt, deadLetter, retryAfter, progress },
         tx,
       );
     } catch (error) {
@@ -181,7 +182,7 @@ class RunningCron {
 
   async #deleteOldDeadLetters(): Promise<void> {
     const { signal } = this.#scope;
-    const letters = await listDeadLetters(this.#leases.calls, this.#queue.name, { signal });
+    const { jobs: letters } = await this.#queue.list({ state: "dead", limit: 1_000, signal });
     // `delete` would also delete the newer job with the same id.
     for (const { id, isSuperseded } of letters.slice(0, -KEPT_DEAD_LETTERS))
       if (!isSuperseded) await this.#queue.delete(id, { signal });

@@ -17,7 +17,7 @@ import {
 import type { Rules } from "../../../util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { changeOf, MAX_CONCURRENCY, rateRules, settingsRules } from "../../protocol/jobs.ts";
-import type { DeadLetter, DeadLetterList } from "../../protocol/jobs.ts";
+import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { Events } from "../events.ts";
 import { refusalError } from "../calls.ts";
@@ -34,6 +34,8 @@ import type {
 } from "../../protocol/new-jobs.ts";
 import { enqueueMany } from "./enqueue-many.ts";
 import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
+import { JobLookups } from "./lookups.ts";
+import type { KvJobInfo, KvJobPage, ListJobsOptions } from "./lookups.ts";
 import { Worker } from "./worker.ts";
 
 /** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
@@ -59,6 +61,21 @@ export interface QueueOptions {
   readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
   /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
   readonly timeoutMs?: number | null | undefined;
+  /**
+   * The finished jobs that the queue keeps for `get`, `list` and `result`. Despite these limits, it keeps a job for 10 seconds, unless it then
+   * has more than 10,000 finished jobs or 32 MiB.
+   */
+  readonly keep?:
+    | {
+        /** Maximum number, from 0 to 10,000. Default 1,000. */
+        readonly jobs?: number | null | undefined;
+        /** Maximum size of their data, results and errors, from 0 to 32 MiB. Default 4 MiB. */
+        readonly bytes?: number | null | undefined;
+        /** Time in milliseconds after which a job is deleted, or up to a tenth later. Default 86,400,000 (a day). */
+        readonly ageMs?: number | null | undefined;
+      }
+    | null
+    | undefined;
 }
 
 /** Options for `enqueue`. `timeoutMs` limits the call, and `attemptTimeoutMs` each attempt of the job. */
@@ -131,12 +148,18 @@ const backoffRules = {
   baseMs: changeOf(settingsRules.baseMs),
   maxMs: changeOf(settingsRules.maxMs),
 };
+const keepRules = {
+  jobs: changeOf(settingsRules.keepJobs),
+  bytes: changeOf(settingsRules.keepBytes),
+  ageMs: changeOf(settingsRules.keepMs),
+};
 export const queueRules: Rules<keyof QueueOptions> = {
   maxAttempts: changeOf(settingsRules.maxAttempts),
   backoff: changeOf(group(backoffRules)),
   maxRunning: changeOf(settingsRules.maxRunning),
   rateLimit: changeOf(group(rateRules, ["max", "perMs"])),
   timeoutMs: changeOf(settingsRules.timeoutMs),
+  keep: changeOf(group(keepRules)),
 };
 const enqueueRules = { ...callRules, ...jobRules };
 export const workRules: Rules<keyof WorkOptions> = {
@@ -148,10 +171,11 @@ export const workRules: Rules<keyof WorkOptions> = {
 /**
  * A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write.
  */
-export class KvQueue<Data = unknown> {
+export class KvQueue<Data = unknown, Result = unknown> {
   readonly name: string;
   readonly #calls: StoreCalls;
   readonly #leases: ClientLeases;
+  readonly #lookups: JobLookups;
   readonly #ids: JobIds;
 
   /** Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`. */
@@ -160,15 +184,19 @@ export class KvQueue<Data = unknown> {
     this.name = name;
     this.#calls = leases.calls;
     this.#leases = leases;
+    this.#lookups = new JobLookups(leases, name);
     this.#ids = ids;
   }
 
   /** Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
-    const { backoff, ...others } = settings;
+    const { backoff, keep, ...others } = settings;
     const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
-    await this.#calls.call({ type: "configure-queue", queue: this.name, ...changes }, options);
+    await this.#calls.call(
+      { type: "configure-queue", queue: this.name, ...changes, ...keepOf(keep) },
+      options,
+    );
   }
 
   /**
@@ -224,6 +252,34 @@ export class KvQueue<Data = unknown> {
   }
 
   /**
+   * Returns the job with this id, or `undefined` if it was never added, was deleted, or has finished and is not kept any more. If the id was
+   * used again, this is the job that runs next, or else the one that has ended last. Rejects like a read.
+   */
+  get(id: string, options?: ReadCallOptions): Promise<KvJobInfo<Data, Result> | undefined> {
+    return this.#lookups.get(id, options) as Promise<KvJobInfo<Data, Result> | undefined>;
+  }
+
+  /**
+   * Returns a page of the jobs in a state. Jobs that are waiting, delayed or running are in order of their ids. Dead letters begin with the
+   * oldest one, and finished jobs with the newest one. A page can be read in parts, at different moments. Rejects like a read.
+   */
+  list(options: ListJobsOptions = {}): Promise<KvJobPage<Data, Result>> {
+    return this.#lookups.list(options) as Promise<KvJobPage<Data, Result>>;
+  }
+
+  /**
+   * Waits until a job is done, and returns the value of its handler. By default, there is no time limit. If the id is used again, this is the
+   * result of the last job that was added before the call, or of a later one.
+   *
+   * Rejects with `RAFT_JOB_FAILED` if the job is a dead letter, was cancelled or was undone, with `RAFT_UNKNOWN_JOB` if `get` would not find
+   * it, and with `RAFT_NO_RESULT` if it is done, but the value was not plain data of at most 16 KiB. Otherwise rejects like a read, or with
+   * `RAFT_LOST` if the cluster is replaced. The job goes on if the call is aborted or times out.
+   */
+  result(id: string, options: CallOptions = {}): Promise<Result> {
+    return this.#lookups.result(id, options) as Promise<Result>;
+  }
+
+  /**
    * Runs the jobs of this queue. A job is done when `handler` has returned, and its writes to `tx` take effect at the same moment. If the
    * handler throws an error, nothing is written and the job runs again later.
    *
@@ -241,7 +297,7 @@ export class KvQueue<Data = unknown> {
    * resolves when the client is closed. While the cluster is unavailable or not founded yet, it waits. If no member has ever answered, it also
    * tells the `logger` of the client. Rejects like a read if all members refuse the client, and with `RAFT_STOPPED` if the client is closed already.
    */
-  async work(handler: JobHandler<Data>, options: WorkOptions = {}): Promise<void> {
+  async work(handler: JobHandler<Data, Result>, options: WorkOptions = {}): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", handler));
     checkOptions(options, workRules);
     this.#leases.closing.throwIfAborted();
@@ -331,7 +387,7 @@ export class KvQueue<Data = unknown> {
     return (await this.#calls.call(command, options)).result.status === "ok";
   }
 
-  /** Like `cancel`, but also deletes the dead letters with this id, and does not undo the steps of a saga. */
+  /** Like `cancel`, but also deletes the dead letters and the finished job with this id, and does not undo the steps of a saga. */
   async delete(id: string, options?: CallOptions): Promise<boolean> {
     const { result } = await this.#calls.call(
       { type: "delete-job", queue: this.name, id },
@@ -371,7 +427,12 @@ export class KvQueue<Data = unknown> {
   }
 }
 
-export function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
+function keepOf(keep: QueueOptions["keep"] = {}): SettingsChanges {
+  const { jobs, bytes, ageMs } = keep ?? { jobs: null, bytes: null, ageMs: null };
+  return { keepJobs: jobs, keepBytes: bytes, keepMs: ageMs };
+}
+
+function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
   const { id, data, reason, attempt, diedAt, isSuperseded } = letter;
   return {
     id,

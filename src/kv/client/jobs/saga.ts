@@ -92,7 +92,7 @@ export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandl
   );
   return async (job) => {
     if (!(job instanceof JobAttempt)) throw new TypeError("a saga needs the job of KvQueue.work");
-    const recorded = dataIn(job.progress ?? "[]") as unknown as RecordedStep[];
+    const recorded = dataIn(job.recorded ?? "[]") as unknown as RecordedStep[];
     const unknown = recorded.find(({ name }) => steps.every((step) => step.name !== name));
     if (unknown !== undefined) {
       const problem = `the job has started the step ${format(unknown.name)}, which the saga does not have`;
@@ -149,7 +149,7 @@ async function record(
   step?: string,
 ): Promise<void> {
   const progress = jsonFrom("the list of recorded steps", recorded);
-  if (progress !== job.progress) await job.record(progress, step);
+  if (progress !== job.recorded) await job.record(progress, step);
 }
 
 function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {

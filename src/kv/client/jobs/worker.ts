@@ -16,6 +16,7 @@ import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import { CollectedWrites } from "../transactions.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
+import { Reports } from "./reports.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { onAbort, pause, Scope } from "../../../util/scope.ts";
 
@@ -122,6 +123,7 @@ class Registration {
   #announced: Promise<void> = Promise.resolve();
   /** These are sent at the end of the turn. */
   readonly #ends: PendingEnd[] = [];
+  readonly #reports: Reports;
 
   constructor(worker: Worker, lease: ClientLease) {
     this.#worker = worker;
@@ -130,6 +132,9 @@ class Registration {
     this.#use = lease.use();
     this.#id = { lease: lease.id, request: lease.requests.open() };
     this.#over = new Scope(this.#clock);
+    this.#reports = new Reports(this.#clock, (reports) =>
+      this.#call({ type: "report", ...this.#id, reports }, this.#over.signal),
+    );
     onAbort(this.#over.signal, () => this.#onOver());
     this.#over.endWith(this.#use.scope.signal).endWith(worker.leases.closing);
   }
@@ -237,6 +242,7 @@ class Registration {
     const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
       this.#record(job, progress, step),
     );
+    attempt.onReport = (claim, report) => this.#reports.add(claim, report);
     this.#attempts.add(attempt);
     const about = { queue, id: job.id, attempt: job.attempt };
     reportJob({ ...about, type: "started" });
@@ -267,6 +273,7 @@ class Registration {
   }
 
   async #send(ends: readonly PendingEnd[]): Promise<void> {
+    this.#reports.flush();
     const answer = await this.#lease.insist(async (signal) => {
       try {
         const all = ends.map(({ end }) => end);

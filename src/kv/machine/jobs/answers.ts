@@ -1,37 +1,28 @@
 /** Answers the queries for jobs. */
 
-import type { Topics, Wait } from "../../../interfaces/waiting.ts";
-import type {
-  AnswerOfJobs,
-  ClaimedJob,
-  JobStatus,
-  QueryForJobs,
-  QueueStatus,
-} from "../../protocol/jobs.ts";
+import { Wait } from "../../../interfaces/waiting.ts";
+import type { Topics } from "../../../interfaces/waiting.ts";
+import type { AnswerOfJobs, ClaimedJob, QueryForJobs, QueueStatus } from "../../protocol/jobs.ts";
 import type { Leases } from "../leases.ts";
 import { lengthOfJob, MAX_ANSWER_LENGTH } from "./dead-letters.ts";
 import type { DeadLetters } from "./dead-letters.ts";
+import { JobLookups } from "./lookups.ts";
+import type { JobsState } from "./lookups.ts";
 import { keyOfJob, keyOfWorker } from "./records.ts";
-import type { Job, JobRecords, Queue } from "./records.ts";
+import type { JobRecords, Queue } from "./records.ts";
 import { limitsFor } from "./settings.ts";
-
-/** The state that the answers show. */
-interface State {
-  readonly records: JobRecords;
-  readonly deadLetters: DeadLetters;
-}
 
 export class JobAnswers {
   readonly #records: JobRecords;
   readonly #deadLetters: DeadLetters;
-  readonly #leases: Leases;
+  readonly #lookups: JobLookups;
   readonly #topics: Topics;
 
   /** `topics` must learn of each worker that gets a job or is removed, and of each queue with a new dead letter. */
-  constructor({ records, deadLetters }: State, leases: Leases, topics: Topics) {
-    this.#records = records;
-    this.#deadLetters = deadLetters;
-    this.#leases = leases;
+  constructor(state: JobsState, leases: Leases, topics: Topics) {
+    this.#records = state.records;
+    this.#deadLetters = state.deadLetters;
+    this.#lookups = new JobLookups(state, leases, topics);
     this.#topics = topics;
   }
 
@@ -59,7 +50,13 @@ export class JobAnswers {
       case "queues":
         return this.#listQueues(query).then((queues) => ({ type: "queues", queues }));
       case "jobs":
-        return this.#listJobs(query).then((jobs) => ({ type: "jobs", jobs, time: timeOf() }));
+        return this.#lookups
+          .list(query)
+          .then((list) => ({ type: "jobs", ...list, time: timeOf() }));
+      case "job": {
+        const found = this.#lookups.find(query);
+        return found instanceof Wait ? found : { type: "job", ...found, time: timeOf() };
+      }
     }
   }
 
@@ -107,33 +104,6 @@ export class JobAnswers {
     }
     return queues;
   }
-
-  async #listJobs({ queue, after, limit }: QueryForJobs<"jobs">): Promise<readonly JobStatus[]> {
-    const jobs: JobStatus[] = [];
-    const start = after === undefined ? `${queue}\0` : `${keyOfJob(queue, after)}\0`;
-    for await (const [, job] of this.#records.jobs.range({ start, end: `${queue}\x01` })) {
-      if (jobs.length === limit) break;
-      jobs.push(this.#statusOf(job));
-    }
-    return jobs;
-  }
-
-  #statusOf({ id, state, time, at, key, priority, attempt, worker }: Readonly<Job>): JobStatus {
-    const isWaiting = state === "ready" || state === "blocked";
-    const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
-    const { host, process } = lease ?? {};
-    return {
-      id,
-      state: isWaiting ? "waiting" : state,
-      time,
-      at,
-      key,
-      priority,
-      attempt,
-      host,
-      process,
-    };
-  }
 }
 
 /** Returns the topic for the dead letters. It differs from those of workers and locks, which begin with a number. */
@@ -146,5 +116,6 @@ function statusOf(queue: Readonly<Queue>): QueueStatus {
   const { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs } = queue;
   const counts = { waiting, delayed, running, dead, finished, undone, freeWorkers: free.length };
   const settings = { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs };
-  return { name, isPaused, ...counts, ...settings };
+  const { keepJobs, keepBytes, keepMs } = queue;
+  return { name, isPaused, ...counts, ...settings, keepJobs, keepBytes, keepMs };
 }

@@ -74,7 +74,7 @@ export class DeadLetters {
     queue.dead += 1;
     queue.deaths += 1;
     const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
-    this.#letters.set(letterKey(queue.name, queue.deaths), letter);
+    this.#letters.set(letterKey(queue.name, queue.deaths), { ...letter, report: job.report });
     const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
     this.#ids.set(jobKey, { positions: [...positions, queue.deaths], supersededUpTo });
     if (job.hasSuccessor) this.supersede(queue, jobKey);
@@ -110,6 +110,14 @@ export class DeadLetters {
       const key = letterKey(queue, position);
       const letter = position > after ? this.#letters.get(key) : undefined;
       if (letter !== undefined) yield [key, letter];
+    }
+  }
+
+  /** Iterates over the dead letters of a queue after a position, the oldest first. */
+  async *after(queue: string, after: number): AsyncGenerator<[position: number, DeadLetter]> {
+    for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
+      const isSuperseded = this.isSuperseded(keyOfJob(queue, letter.id), key);
+      yield [positionOf(key), { ...letter, isSuperseded }];
     }
   }
 

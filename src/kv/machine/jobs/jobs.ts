@@ -19,6 +19,8 @@ import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { Backlog } from "./backlog.ts";
 import { DeadLetters } from "./dead-letters.ts";
+import { FinishedJobs } from "./finished.ts";
+import type { Ending } from "./finished.ts";
 import { onFailure, onSuccess, retryDelay } from "./pace.ts";
 import { contentOf, JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
 import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
@@ -53,6 +55,7 @@ const CANCELLED: Failure = { reason: "the job was cancelled", isFinal: false, ho
 export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
+  readonly finished: FinishedJobs;
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
   readonly #successors: Table<Successor>;
@@ -61,25 +64,28 @@ export class Jobs {
   readonly #backlog: Backlog;
   readonly #workers: Workers;
   readonly #leases: Leases;
+  readonly #onEnd: (jobKey: string) => void;
   readonly #onDeath: (queue: string) => void;
   /** Names of the queues in which a job may be able to start. Always empty between two commands. */
   readonly #touched = new Set<string>();
 
-  /** `onWorker` is called with the key of each worker that gets a job or is removed, and `onDeath` for each new dead letter. */
+  /** `onChange` is called with the key of each worker that gets a job or is removed and of each job that ends, and `onDeath` for each new dead letter. */
   constructor(
     tables: UndoableTables,
     { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
-    onWorker: (workerKey: string) => void,
+    onChange: (key: string) => void,
     onDeath: (queue: string) => void,
   ) {
     this.records = new JobRecords(tables);
     this.deadLetters = new DeadLetters(tables);
+    this.finished = new FinishedJobs(tables);
     this.#successors = tables.table("job-successors", plainCodec());
     this.#topics = tables.table("topics", plainCodec());
     this.appointments = new Deadlines(tables, "appointments");
     this.#backlog = new Backlog(this.records, deadlines, this.appointments);
     const context = { records: this.records, backlog: this.#backlog, deadlines, leases };
-    this.#workers = new Workers(context, onWorker);
+    this.#workers = new Workers(context, onChange);
+    this.#onEnd = onChange;
     this.#leases = leases;
     this.#onDeath = onDeath;
   }
@@ -116,6 +122,7 @@ export class Jobs {
         return this.#workers.register(command);
       },
       record: (command) => this.#record(command),
+      report: (command) => this.#report(command),
       leave: (command, moment) => {
         this.#leases.useNumber(command.lease, command.request);
         for (const released of this.#workers.remove(command)) this.#return(released, moment);
@@ -167,7 +174,11 @@ export class Jobs {
     this.#touched.add(job.queue);
     if (withdrawal === "cancelled" && job.progress !== undefined)
       this.#bury(released, CANCELLED, moment);
-    else this.#remove(released, moment);
+    else {
+      if (withdrawal === "cancelled")
+        this.finished.add(released.jobKey, job, { state: withdrawal }, moment);
+      this.#remove(released, moment);
+    }
     return true;
   }
 
@@ -194,7 +205,9 @@ export class Jobs {
     for (const name of this.#touched) {
       // A queue does not exist if the transaction that has created it was undone.
       const queue = this.records.queues.open(name);
-      if (queue !== undefined) this.#workers.assign(queue, time);
+      if (queue === undefined) continue;
+      this.#workers.assign(queue, time);
+      this.finished.trim(queue, time);
     }
     this.#touched.clear();
   }
@@ -277,7 +290,9 @@ export class Jobs {
     return OK;
   }
 
-  #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { time }: Moment): void {
+  #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { index, time }: Moment): void {
+    job.index = index;
+    job.addedAt = time;
     this.records.jobs.add(jobKey, job);
     if (dueAt > time || job.at !== undefined) this.#backlog.delay(queue, jobKey, job, dueAt);
     else this.#backlog.add(queue, jobKey, job, time);
@@ -288,6 +303,7 @@ export class Jobs {
     const job = this.records.jobs.read(jobKey);
     this.#backlog.releaseKey(queue, job);
     this.records.jobs.delete(jobKey);
+    this.#onEnd(jobKey);
     const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
     if (successor === undefined) return;
     this.#successors.delete(jobKey);
@@ -302,6 +318,14 @@ export class Jobs {
     const job = this.records.jobs.linked(jobKey);
     job.progress = progress;
     enterStep(job, step);
+    return OK;
+  }
+
+  #report({ reports, ...worker }: KvCommand<"report">): ResultOf<"report"> {
+    for (const { claim, report } of reports) {
+      const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
+      if (jobKey !== undefined) this.records.jobs.linked(jobKey).report = report;
+    }
     return OK;
   }
 
@@ -334,6 +358,7 @@ export class Jobs {
       case "undone":
         onSuccess(queue, moment.time);
         queue[end.type === "done" ? "finished" : "undone"] += 1;
+        this.finished.add(jobKey, this.records.jobs.read(jobKey), endingOf(end), moment, holder);
         this.#remove(released, moment);
         break;
       case "failed":
@@ -373,6 +398,7 @@ export class Jobs {
     const { queue, jobKey } = released;
     const job = this.records.jobs.linked(jobKey);
     const { attempt } = job;
+    job.error = failure.reason;
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
     const limits = limitsFor(queue, job);
@@ -387,12 +413,14 @@ export class Jobs {
     const job = this.records.jobs.linked(jobKey);
     if (job.progress !== undefined && !job.isUndoing && !isFinal) {
       noteCause(job, reason);
+      job.error = reason;
       job.isUndoing = true;
       job.attempt = 0;
       return this.#backlog.add(queue, jobKey, job, moment.time);
     }
     const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
     this.deadLetters.add(queue, jobKey, job, fullReason, (holder?.epoch ?? 0) + moment.time);
+    this.finished.delete(queue.name, jobKey);
     this.#onDeath(queue.name);
     this.#remove(released, moment);
   }
@@ -426,9 +454,9 @@ export class Jobs {
 
   #delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
     const jobKey = keyOfJob(queue, id);
-    const isDead = this.deadLetters.has(jobKey);
-    if (isDead) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
-    return this.withdraw(jobKey, "deleted", moment) || isDead ? OK : NOT_FOUND;
+    const hasEnded = this.finished.delete(queue, jobKey) || this.deadLetters.has(jobKey);
+    if (hasEnded) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
+    return this.withdraw(jobKey, "deleted", moment) || hasEnded ? OK : NOT_FOUND;
   }
 
   async #deleteDeadLetters(
@@ -459,6 +487,11 @@ function dueTimeOf(
   moment: Moment,
 ): DueTime {
   return { dueAt: delayMs === 0 ? moment.time : timeAfter(moment, delayMs), at };
+}
+
+function endingOf(end: Extract<JobEnd, { readonly type: "done" | "undone" }>): Ending {
+  if (end.type === "undone") return { state: "undone" };
+  return { state: "done", result: end.result, resultProblem: end.resultProblem };
 }
 
 function isFull(queue: Readonly<Queue> | undefined): boolean {

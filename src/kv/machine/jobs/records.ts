@@ -89,6 +89,13 @@ export interface Job extends JobContent, Links {
   hasSuccessor: boolean;
   /** Set if the job was cancelled or deleted while it runs. This takes effect when its claim ends. */
   withdrawal: Withdrawal | undefined;
+  /** The log index and the cluster time at which the job was added or redriven. A successor gets them when the job before it ends. */
+  index: number;
+  addedAt: number;
+  /** The last progress that a handler has reported, as JSON text. Unlike `progress`, it is only shown. */
+  report: string | undefined;
+  /** The reason of the last failure. */
+  error: string | undefined;
 }
 
 /** A job that waits until another one with the same id has ended. */
@@ -146,6 +153,10 @@ export function newJob(
     isUndoing,
     hasSuccessor: false,
     withdrawal: undefined,
+    index: 0,
+    addedAt: 0,
+    report: undefined,
+    error: undefined,
     previous: undefined,
     next: undefined,
   };

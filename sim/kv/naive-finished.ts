@@ -1,0 +1,47 @@
+/** A simple model of the finished jobs that queues keep: one array, the oldest first. */
+
+import type { Moment } from "../../src/kv/machine/moment.ts";
+import type { FinishedState, JobStatus, QueueSettings } from "../../src/kv/protocol/jobs.ts";
+
+type Named = { readonly queue: string; readonly id: string };
+type Shown = Named &
+  Pick<JobStatus, "data" | "key" | "attempt" | "error"> &
+  Partial<Pick<JobStatus, "report">>;
+type Result = Pick<JobStatus, "result" | "resultProblem">;
+type Kept = Shown & Result & Pick<JobStatus, "state" | "time">;
+
+export class NaiveFinished {
+  jobs: readonly Kept[] = [];
+
+  add(job: Shown, state: FinishedState, { time }: Moment, end: Result = {}): void {
+    const { queue, id, data, key, attempt, report, error } = job;
+    const { result, resultProblem } = end;
+    this.delete(job);
+    const texts = { data, key, report, error, result, resultProblem };
+    this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts }];
+  }
+
+  delete({ queue, id }: Named): boolean {
+    const before = this.jobs.length;
+    this.jobs = this.jobs.filter((job) => job.queue !== queue || job.id !== id);
+    return this.jobs.length < before;
+  }
+
+  /** The model never has so many jobs that the ten seconds would not count. */
+  trim({ name, settings }: { name: string; settings: QueueSettings }, time: number): void {
+    const { keepJobs, keepBytes, keepMs } = settings;
+    const step = Math.ceil(keepMs / 10);
+    const own = this.jobs.filter(({ queue }) => queue === name);
+    for (const [at, job] of own.entries()) {
+      if (job.time > time - (time % 10_000) - 10_000) return;
+      const bytes = own.slice(at).reduce((sum, each) => sum + bytesOf(each), 0);
+      const isOld = job.time + keepMs <= time - (time % step);
+      if (!isOld && own.length - at <= keepJobs && bytes <= keepBytes) return;
+      this.delete(job);
+    }
+  }
+}
+
+function bytesOf({ id, data, key, report, result, resultProblem, error }: Kept): number {
+  return Buffer.byteLength([id, data, key, report, result, resultProblem, error].join(""));
+}

@@ -1,0 +1,82 @@
+/** Reads the jobs of a queue for the page. `quorate jobs show` prints the same fields. */
+
+import { systemClock } from "../index.ts";
+import { valueToJson } from "../kv/index.ts";
+import type { KvClient, KvJobInfo, KvValue } from "../kv/index.ts";
+import type { JobLine, ShownJob } from "./state.ts";
+
+/** Maximum number of jobs that are read to find those that run. */
+const MAX_READ = 1000;
+
+/** Maximum number of jobs that have not ended, and of dead letters, that the page shows for a queue. */
+const MAX_JOBS = 50;
+
+/** Maximum number of finished jobs that it shows. */
+const MAX_FINISHED = 10;
+
+/** Returns the oldest dead letters, the running and waiting jobs, the delayed ones in the order in which they become due, and the latest finished ones. */
+export async function readJobs(client: KvClient, name: string): Promise<readonly JobLine[]> {
+  const queue = client.queue(name);
+  const [dead, live, ...finished] = await Promise.all([
+    queue.list({ state: "dead", limit: MAX_JOBS }),
+    queue.list({ limit: MAX_READ }),
+    ...(["done", "undone", "cancelled"] as const).map((state) =>
+      queue.list({ state, limit: MAX_FINISHED }),
+    ),
+  ]);
+  const place = ({ state }: KvJobInfo): number => ["running", "waiting", "delayed"].indexOf(state);
+  const sorted = live.jobs.toSorted(
+    (a, b) => place(a) - place(b) || (a.state === "delayed" ? timeOf(a) - timeOf(b) : 0),
+  );
+  const latest = finished.flatMap(({ jobs }) => jobs).toSorted((a, b) => timeOf(b) - timeOf(a));
+  return [...dead.jobs, ...sorted.slice(0, MAX_JOBS), ...latest.slice(0, MAX_FINISHED)].map(lineOf);
+}
+
+export async function readJob(
+  client: KvClient,
+  queue: string,
+  id: string,
+): Promise<ShownJob | undefined> {
+  const job = await client.queue(queue).get(id);
+  return job && { fields: fieldsOfJob(job), actions: [] };
+}
+
+/** Returns the name and the text of each field that a job has. */
+export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
+  const fields = {
+    State: job.state,
+    Data: jsonOf(job.data),
+    Progress: jsonOf(job.progress),
+    Result: job.resultProblem === undefined ? jsonOf(job.result) : `none: ${job.resultProblem}`,
+    Error: job.error,
+    Attempts: String(job.attempts),
+    Key: job.key,
+    Priority: job.priority === "normal" ? undefined : job.priority,
+    Process: processOf(job),
+    Added: job.addedAt?.toJSON(),
+    Due: job.dueAt?.toJSON(),
+    Started: job.startedAt?.toJSON(),
+    Ended: job.endedAt?.toJSON(),
+  };
+  return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
+}
+
+function lineOf(job: KvJobInfo): JobLine {
+  const { id, state, attempts, error } = job;
+  const agoMs = systemClock.wallTime() - timeOf(job);
+  const durationMs = Math.max(0, state === "delayed" ? -agoMs : agoMs);
+  return { id, state, durationMs, attempts, process: processOf(job), error };
+}
+
+/** Returns the moment in milliseconds since 1970 at which a job has got its state, or becomes due. */
+function timeOf({ endedAt, startedAt, dueAt }: KvJobInfo): number {
+  return Number(endedAt ?? startedAt ?? dueAt);
+}
+
+function processOf({ host, process }: KvJobInfo): string | undefined {
+  return host === undefined ? undefined : `${process}@${host}`;
+}
+
+function jsonOf(value: unknown): string | undefined {
+  return value === undefined ? undefined : valueToJson(value as KvValue);
+}
