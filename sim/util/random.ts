@@ -54,9 +54,8 @@ export class Rng {
   }
 
   pick<Value>(values: readonly Value[]): Value {
-    const value = values[this.below(values.length)];
-    if (value === undefined) throw new RangeError("cannot pick from an empty list");
-    return value;
+    if (values.length === 0) throw new RangeError("cannot pick from an empty list");
+    return values[this.below(values.length)] as Value;
   }
 
   /** Returns the values in random order. */
