@@ -31,7 +31,7 @@ export { Topics, Wait } from "./interfaces/waiting.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
 export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied, ReadArguments } from "./interfaces/results.ts";
-export type { LeaderTask, LedCluster } from "./interfaces/state-machine.ts";
+export type { AgreedTime, LeaderTask, LedCluster, Stamper } from "./interfaces/state-machine.ts";
 export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
 export type { Storage } from "./interfaces/storage.ts";

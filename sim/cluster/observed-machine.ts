@@ -41,7 +41,8 @@ export function observed<Result, Query, Answer>(
       if (isList(results)) observer.onApplied(commands, results);
       return results;
     },
-    query: (query, index) => machine.query(query, index),
+    query: (...asked) => machine.query(...asked),
+    stamper: machine.stamper?.bind(machine),
     snapshot() {
       observer.onCapture();
       return machine.snapshot();

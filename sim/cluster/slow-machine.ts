@@ -33,7 +33,8 @@ export function slowed<Result, Query, Answer>(
         });
       });
     },
-    query: (query, index) => machine.query(query, index),
+    query: (...asked) => machine.query(...asked),
+    stamper: machine.stamper?.bind(machine),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
     durable: machine.durable,
@@ -65,7 +66,8 @@ export function withSlowSnapshots<Result, Query, Answer>(
       else onApplied();
       return results;
     },
-    query: (query, index) => machine.query(query, index),
+    query: (...asked) => machine.query(...asked),
+    stamper: machine.stamper?.bind(machine),
     async *snapshot() {
       let isWaiting = true;
       const end = scheduler.after(MAX_SNAPSHOT_WAIT_US, KIND.apply, actor, () => {

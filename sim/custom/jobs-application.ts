@@ -52,7 +52,7 @@ export class JobsApplication implements Application {
   }
 
   member({ clock, store }: Parameters<Application["member"]>[0]): ApplicationMember {
-    return kvStore({
+    const member = kvStore({
       clock,
       tables: store === undefined ? memoryTables() : durableTables(store, clock),
       machines: this.#options.machines,
@@ -63,6 +63,10 @@ export class JobsApplication implements Application {
           () => this.#runCommands(run),
         ),
     });
+    // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
+    const stamper = member.stateMachine.stamper?.bind(member.stateMachine);
+    member.stateMachine.stamper = (term) => stamper?.(term, undefined);
+    return member;
   }
 
   /** With the usual time limit, a run would depend on the speed of the computer. */

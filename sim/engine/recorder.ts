@@ -229,6 +229,8 @@ export function textOf(message: PeerMessage): string {
     case "ReadIndexResponse":
       return `request ${message.request}, index ${message.index}, commit ${message.leaderCommit}`;
     case "TimeoutNow":
+    case "ClockQuestion":
+    case "ClockReport":
       return "";
     case "Founding":
       return foundingText(message.state);

@@ -1,7 +1,7 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import { decodeCommand } from "../../src/kv/protocol/commands.ts";
+import { decodeCommand, stampOf } from "../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
 import type { SessionCommand } from "../../src/protocol/sessions.ts";
@@ -11,6 +11,7 @@ export interface Reading {
   readonly sessionCommand: SessionCommand | undefined;
   /** The command of the state machine in it, if any. */
   readonly command: KvCommand | undefined;
+  readonly stamp?: ReturnType<typeof stampOf>;
 }
 
 /** `formatVersion`: the format version of the store before this command. */
@@ -18,7 +19,7 @@ export function readingOf(payload: Uint8Array, formatVersion: number): Reading {
   const sessionCommand = decodeSessionCommand(payload);
   const holdsOne = sessionCommand?.type === "command" || sessionCommand?.type === "plain";
   const command = holdsOne ? decodeCommand(sessionCommand.payload, formatVersion) : undefined;
-  return { sessionCommand, command };
+  return { sessionCommand, command, stamp: holdsOne ? stampOf(sessionCommand.payload) : undefined };
 }
 
 /** The text that a command writes. Each text is written by only one operation. */

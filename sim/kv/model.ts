@@ -4,7 +4,6 @@
  */
 
 import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { roughSizeOf } from "../../src/protocol/responses.ts";
 import type { NumberedCommand } from "../../src/protocol/sessions.ts";
 import type { Reading } from "./decoded-commands.ts";
@@ -99,7 +98,8 @@ export class Model {
     return reading === undefined ? undefined : this.#command(reading, entry);
   }
 
-  #command({ sessionCommand, command }: Reading, entry: Entry): unknown {
+  #command(reading: Reading, entry: Entry): unknown {
+    const { sessionCommand, command, stamp } = reading;
     for (const [id, session] of this.#sessions) {
       if (session.lastActive >= entry.time - this.#limits.sessionTimeoutMs) break;
       this.#sessions.delete(id);
@@ -107,7 +107,7 @@ export class Model {
     if (sessionCommand === undefined) return { type: "refused", reason: "invalid-command" };
     switch (sessionCommand.type) {
       case "plain":
-        return this.store.apply(command, entry);
+        return this.store.apply(command, entry, stamp);
       case "open":
         for (const id of this.#sessions.keys()) {
           if (this.#sessions.size < this.#limits.maxSessions) break;
@@ -126,13 +126,13 @@ export class Model {
         }
         return { type: "closed" };
       case "command":
-        return this.#once(sessionCommand, command, entry);
+        return this.#once(sessionCommand, reading, entry);
     }
   }
 
   #once(
     { sessionKey, sessionId, sequence, lowestOutstanding }: NumberedCommand,
-    command: KvCommand | undefined,
+    { command, stamp }: Reading,
     entry: Entry,
   ): unknown {
     const session = this.#sessions.get(sessionId);
@@ -154,7 +154,7 @@ export class Model {
     if (sequence - session.lowestOutstanding >= this.#limits.maxResultsPerSession) {
       return { type: "refused", reason: "window-full" };
     }
-    const result = this.store.apply(command, entry);
+    const result = this.store.apply(command, entry, stamp);
     const answer = { type: "applied", index: entry.index, result };
     // The leader runs the command of the machine again, under the same number.
     if (result.status === "again") return answer;

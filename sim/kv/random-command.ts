@@ -138,7 +138,7 @@ function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
       return { type: "compare-and-set", key, expected, value, previous, ...expiry };
     }
     case "increment":
-      return { type: "increment", key, by: 1 };
+      return { type: "increment", key, by: 1, ttlMs: "ttlMs" in expiry ? expiry.ttlMs : undefined };
   }
 }
 

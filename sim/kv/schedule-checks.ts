@@ -21,7 +21,9 @@ function problemOfAdded({ name, added }: NaiveSchedule): string | undefined {
   if (last === undefined) return undefined;
   const { occurrence, time, settings } = last;
   const what = `${name} has added a job for ${momentText(occurrence)}`;
-  if (added.filter((each) => each.occurrence === occurrence).length > 1) return `${what} twice`;
+  // After all clocks were set back, a schedule goes on, and only remembers two occurrences.
+  const earlier = added.slice(0, -1).map((each) => each.occurrence);
+  if (occurrence === earlier.at(-1) || occurrence === Math.max(...earlier)) return `${what} twice`;
   const lateMs = time - occurrence;
   const periodMs = periodOf(settings);
   const isLatest = periodMs === undefined || (occurrence % periodMs === 0 && lateMs < periodMs);
@@ -38,7 +40,7 @@ function problemOfDecision({ name, settings, added, decision }: NaiveSchedule): 
   const { time, expected = Infinity } = decision;
   const lateMs = time % periodMs;
   const latest = time - lateMs;
-  const isDue = latest >= expected && latest > (added.at(-1)?.occurrence ?? 0);
+  const isDue = latest >= expected && added.every(({ occurrence }) => latest > occurrence);
   if (!isDue || lateMs > maxLateMs(settings)) return undefined;
   return `${name} has added no job for ${momentText(latest)}, which was due at ${momentText(time)}`;
 }

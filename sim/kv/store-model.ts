@@ -24,6 +24,7 @@ import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/va
 import type { KvValue, StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
 import { deepEqual } from "../util/deep-equal.ts";
+import type { Reading } from "./decoded-commands.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";
 import { NaiveSchedules } from "./naive-schedules.ts";
@@ -34,8 +35,8 @@ interface Version {
   readonly value: StoredValue | undefined;
 }
 
-/** The last cluster time at which a key exists, or the lease to which it belongs. */
-type End = { readonly time: number } | { readonly lease: LogIndex };
+/** The last cluster time and the last wall time at which a key exists, or the lease to which it belongs. */
+type End = { readonly time: number; readonly wallTime?: number } | { readonly lease: LogIndex };
 
 const OK: KvOperationResult = { status: "ok", previous: undefined };
 const INVALID: KvOperationResult = { status: "invalid-command", previous: undefined };
@@ -52,6 +53,8 @@ export class StoreModel {
   readonly jobs: NaiveJobs;
   readonly schedules: NaiveSchedules;
   formatVersion = 1;
+  /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
+  origin: number = NaN;
 
   constructor(
     versions: Map<string, Version[]> = new Map(),
@@ -89,11 +92,13 @@ export class StoreModel {
     const parts = [this.locks.clone(), this.jobs.clone(), this.schedules.clone()] as const;
     const copy = new StoreModel(versions, new Map(this.ends), ...parts);
     copy.formatVersion = this.formatVersion;
+    copy.origin = this.origin;
     return copy;
   }
 
   /** Returns the expected result of a command, or of an invalid one. */
-  apply(command: KvCommand | undefined, moment: Moment): KvResult {
+  apply(command: KvCommand | undefined, moment: Moment, stamp?: Reading["stamp"]): KvResult {
+    if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.expire(this.locks.expire(moment), moment);
     this.#removeEnded(moment);
     this.jobs.assign(moment);
@@ -312,9 +317,12 @@ export class StoreModel {
     )
       return LOST;
     this.#write(key, { index, value });
-    if (operation.type !== "append" && operation.type !== "increment") this.ends.delete(key);
-    if ("ttlMs" in operation && operation.ttlMs !== undefined)
-      this.ends.set(key, { time: time + operation.ttlMs });
+    const isKept = before !== undefined && ["append", "increment"].includes(operation.type);
+    if (!isKept) this.ends.delete(key);
+    if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined) {
+      const last = time + operation.ttlMs;
+      this.ends.set(key, { time: last, wallTime: this.origin + last });
+    }
     if ("lease" in operation && operation.lease !== undefined)
       this.ends.set(key, { lease: operation.lease.id });
     const isTold = operation.type === "increment" || operation.previous === true;
@@ -323,7 +331,8 @@ export class StoreModel {
 
   #removeEnded({ index, time }: Moment): void {
     for (const [key, end] of this.ends) {
-      if ("time" in end ? time <= end.time : this.#hasLease(end.lease)) continue;
+      const isOverdue = "time" in end && this.origin + time > (end.wallTime ?? NaN);
+      if ("time" in end ? time <= end.time && !isOverdue : this.#hasLease(end.lease)) continue;
       this.#write(key, { index, value: undefined });
       this.ends.delete(key);
     }

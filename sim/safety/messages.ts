@@ -124,8 +124,9 @@ export class MessageChecks {
     this.#ghost.report("L5", text, view.slot);
   }
 
-  /** S25. Snapshot chunks are allowed, because they do not depend on the failed write. */
+  /** S25. Snapshot chunks and the time are allowed, because they do not depend on the failed write. */
   #checkSilence(view: NodeView, { type }: PeerMessage): void {
+    if (type === "ClockQuestion" || type === "ClockReport") return;
     if (type === "SnapshotChunk" || type === "SnapshotChunkResponse" || type === "StateRequest")
       return;
     const text = `${view.id} sends a ${type} after one of its disk writes has failed`;

@@ -23,6 +23,11 @@ export interface MemberStatus {
   readonly stalled: boolean;
   /** The level of the space on its disk. Only the leader knows it, and only if the member has reported it lately. */
   readonly space?: SpaceLevel | undefined;
+  /**
+   * Milliseconds by which its wall clock is ahead of the majority, or behind it if negative. `undefined` if the difference is at most a second,
+   * or unknown. If no majority agrees, it is the difference from the member that reports it.
+   */
+  readonly clockErrorMs?: number | undefined;
 }
 
 /** A member to add. */

@@ -47,14 +47,19 @@ export interface StateMachine<
    * Answers a query from the current state without changing it. It is never called while `apply` or `restore` is running, but
    * later commands can be applied while it awaits something itself.
    *
-   * The node always passes `index`: the state contains exactly the commands up to this log index.
+   * The node always passes `index`: the state contains exactly the commands up to this log index. It passes `agreedTime` unless the read
+   * is local. A query may use it to wait for a command that is due, but its answer must not depend on it.
    *
    * A query that has no answer yet can return a `Wait` of `Topics`. It is repeated when its topic is notified.
    *
    * An exception rejects only this read. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
    * stops, because its other answers could be wrong, too.
    */
-  query(query: Query, index?: LogIndex): Answer | Wait | Promise<Answer | Wait>;
+  query(
+    query: Query,
+    index?: LogIndex,
+    agreedTime?: AgreedTime,
+  ): Answer | Wait | Promise<Answer | Wait>;
   /**
    * Returns the state at the moment of the call, in chunks of any size. Later commands are applied while the chunks are read.
    * The node requests the first chunk before it applies anything else, so a generator must capture the whole state before its
@@ -88,7 +93,19 @@ export interface StateMachine<
    * ones are refused. If it throws, the command is rejected with `RAFT_INVALID_COMMAND`.
    */
   whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
+  /**
+   * Only needed if the state depends on the wall clock. The members then compare their clocks. The leader calls it before it appends commands
+   * to its log, and passes each payload through the function that it returns, if any. `origin` is the agreed time in milliseconds since 1970
+   * minus the cluster time, or `undefined` if no majority of the clocks agrees. It rarely changes within a term. Neither function may throw.
+   */
+  stamper?: ((term: number, origin: number | undefined) => Stamper | undefined) | undefined;
 }
+
+/** Returns the payload that `apply` receives instead of this one. */
+export type Stamper = (payload: Uint8Array) => Uint8Array;
+
+/** Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if there is none. */
+export type AgreedTime = () => number | undefined;
 
 /** The treatment of a command while the disk of a voter has no room for new data. */
 export type FullDiskAdvice =
@@ -189,6 +206,11 @@ export interface LedCluster {
    * just been removed. `undefined` as long as one of them has not introduced itself to the leader.
    */
   readonly formatVersion: number | undefined;
+  /**
+   * The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` if there is none, or if the state machine has
+   * no `stamper`.
+   */
+  readonly wallTime?: number | undefined;
 }
 
 /**

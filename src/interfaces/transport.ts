@@ -60,6 +60,23 @@ export interface SpaceReport {
   readonly refusesSnapshots: boolean;
 }
 
+/** Asks a member for the time of its wall clock. */
+export interface ClockQuestion {
+  readonly type: "ClockQuestion";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly term: Term;
+  /** The time of the sender's monotonic clock in milliseconds. */
+  readonly askedAt: number;
+}
+
+/** Answers a `ClockQuestion`, and repeats its `term` and `askedAt`. */
+export interface ClockReport extends Omit<ClockQuestion, "type"> {
+  readonly type: "ClockReport";
+  /** Milliseconds since 1970. */
+  readonly wallTime: number;
+}
+
 /**
  * The state of a member without a cluster, and the answer to it (see `core/founding.ts`). The only message whose `to` can be a
  * name without a store id: members do not know each other's disks yet.
@@ -71,9 +88,16 @@ export interface FoundingMessage {
   readonly state: FoundingState;
 }
 
-/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, and founding. */
+/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, and founding. */
 export type PeerMessage =
-  Message | SnapshotChunk | SnapshotChunkResponse | StateRequest | SpaceReport | FoundingMessage;
+  | Message
+  | SnapshotChunk
+  | SnapshotChunkResponse
+  | StateRequest
+  | SpaceReport
+  | ClockQuestion
+  | ClockReport
+  | FoundingMessage;
 
 /** The introduction of a member when a connection is opened. */
 export interface PeerIdentity {

@@ -13,6 +13,7 @@ export type {
   KvRead,
   KvTransaction,
   KvWrite,
+  IncrementOptions,
   PutOptions,
   Transaction,
   WriteOptions,

@@ -85,6 +85,16 @@ export class Metrics {
     "quorate_disk_room_bytes",
     "Space that new data may still take on the disk of the member. At 0, the cluster refuses new data.",
   );
+  readonly #clockError = new Metric(
+    "gauge",
+    "quorate_clock_error_seconds",
+    "Time by which the clock of the member is ahead of the majority. 0 if they agree.",
+  );
+  readonly #clocksAgree = new Metric(
+    "gauge",
+    "quorate_clocks_agree",
+    "1 if a majority of the members agrees on the time. At 0, schedules wait.",
+  );
   readonly #snapshots = new Metric(
     "counter",
     "quorate_snapshots_total",
@@ -127,6 +137,10 @@ export class Metrics {
       this.#used.set({ member }, usedBytes);
       this.#free.set({ member }, freeBytes);
     },
+    "quorate:clock": ({ member, isAgreed, errorMs }) => {
+      this.#clockError.set({ member }, errorMs / 1000);
+      this.#clocksAgree.set({ member }, Number(isAgreed));
+    },
     "quorate:snapshot": ({ member, type }) => this.#snapshots.add({ member, type }),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
@@ -152,6 +166,8 @@ export class Metrics {
       this.#used,
       this.#free,
       this.#room,
+      this.#clockError,
+      this.#clocksAgree,
       this.#snapshots,
       this.#retries,
       this.#disconnects,

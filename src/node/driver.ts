@@ -42,6 +42,7 @@ import { NO_QUERY, Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./space.ts";
+import { WallClocks } from "./wall-clocks.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {
@@ -60,6 +61,7 @@ export class Driver<Result, Query, Answer> {
   readonly raft: Raft;
   readonly members: Members;
   readonly space: Space;
+  readonly clocks: WallClocks;
   readonly proposals: Proposals<Result>;
   /** Number of turns so far. An input that is reported now is handled by the next turn. */
   turns = 0;
@@ -100,6 +102,7 @@ export class Driver<Result, Query, Answer> {
     this.raft = Raft.open(raft, stored, clock.now());
     this.#inbox = new Inbox(limits);
     this.space = new Space(settings);
+    this.clocks = new WallClocks(settings, this.raft.state);
     this.#applier = new Applier({
       machine: stateMachine,
       storage,
@@ -112,6 +115,7 @@ export class Driver<Result, Query, Answer> {
     this.proposals = new Proposals(limits);
     this.#reads = new Reads(stateMachine, limits.maxReads, {
       onDamage: hooks.onFailure,
+      agreedTime: this.clocks.timeForReads,
       // The reads are answered after each `apply` anyway.
       onWake: () => void (this.#applying || this.#wantTurn()),
     });
@@ -231,6 +235,11 @@ export class Driver<Result, Query, Answer> {
         return this.#wantTurn();
       case "SpaceReport":
         return this.space.onReport(message, this.raft.state);
+      case "ClockQuestion":
+        return this.clocks.onQuestion(message);
+      case "ClockReport":
+        if (this.clocks.isAwaited) this.#wantTurn();
+        return this.clocks.onReport(message);
       case "AppendEntries":
         return this.space.canAppend(message.entries) ? this.#deliver(message) : undefined;
       case "InstallSnapshot":
@@ -345,7 +354,8 @@ export class Driver<Result, Query, Answer> {
     // Read after all inputs of this turn have arrived: a lease that expired during a pause answers no read.
     const now = this.#settings.clock.now();
     for (const input of this.#inbox.take()) raft.step(now, input);
-    const commands = this.proposals.take();
+    this.clocks.onTurn();
+    const commands = this.clocks.isAwaited ? [] : this.#stamped(this.proposals.take());
     if (commands.length > 0) raft.step(now, { type: "propose", commands });
     for (const consistency of ["linearizable", "lease"] as const) {
       const input = this.#reads.take(consistency);
@@ -365,6 +375,19 @@ export class Driver<Result, Query, Answer> {
     if (!this.#applying) this.#snapshots.onTime(this.#applier.index, raft.state);
     this.#armTimer(now);
     this.#hooks.onTurn(now);
+  }
+
+  /** Lets the state machine add the wall time to commands. */
+  #stamped(commands: readonly Uint8Array[]): readonly Uint8Array[] {
+    const { leadership, currentTerm } = this.raft.state;
+    if (commands.length === 0 || leadership === undefined) return commands;
+    const { stateMachine, limits } = this.#settings;
+    const stamp = stateMachine.stamper?.(currentTerm, this.clocks.originOf(leadership));
+    if (stamp === undefined) return commands;
+    return commands.map((command) => {
+      const stamped = stamp(command);
+      return stamped.length > limits.maxCommandBytes ? command : stamped;
+    });
   }
 
   #carryOut(ready: Ready): void {

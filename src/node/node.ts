@@ -452,7 +452,7 @@ export class RaftNode<
   }
 }
 
-type TaskDriver = Pick<Driver<unknown, never, never>, "raft" | "members" | "submit">;
+type TaskDriver = Pick<Driver<unknown, never, never>, "raft" | "members" | "clocks" | "submit">;
 
 /** Calls the option `whileLeading`, and proposes the commands that it returns. */
 class LeaderTaskCaller {
@@ -475,15 +475,16 @@ class LeaderTaskCaller {
 
   /** Calls the function if it is due. A leader has at least one turn per heartbeat interval. */
   onTurn(): void {
-    const { raft, members } = this.#driver;
+    const { raft, members, clocks } = this.#driver;
     const { leadership, lastApplied, now } = raft.state;
     const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
     const isDue = now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
-    if (!isReady || !isDue || this.#isWaiting) return;
+    if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
     this.#calledAt = now;
     const command = this.#call({
       time: clusterTimeNow(raft.state, leadership),
       formatVersion: members.lowestFormatVersion(leadership),
+      wallTime: clocks.agreedTime(),
     });
     if (command === undefined) return;
     this.#isWaiting = true;

@@ -11,7 +11,7 @@ import type { LogIndex } from "../core/types.ts";
 import { isRaftError, messageOf, rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { AgreedTime, StateMachine } from "../interfaces/state-machine.ts";
 import { Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
@@ -30,6 +30,8 @@ export interface Read<Query, Answer> {
   readonly query: Query | typeof NO_QUERY;
   readonly handler: CompletionHandler<Answer>;
   readonly requestId: number;
+  /** Set by `Reads`. */
+  readonly isLocal?: boolean;
 }
 
 interface ConfirmedReads<Query, Answer> {
@@ -42,6 +44,7 @@ interface ReadHooks {
   readonly onDamage: (error: RaftError) => void;
   /** Called when a query was woken. `answer` must then be called soon. */
   readonly onWake: () => void;
+  readonly agreedTime?: AgreedTime;
 }
 
 export class Reads<Query, Answer> {
@@ -84,7 +87,10 @@ export class Reads<Query, Answer> {
     if (this.#size >= this.#maxReads)
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.#size += 1;
-    this.#queues[consistency].push(read);
+    const { query, handler, requestId } = read;
+    this.#queues[consistency].push(
+      consistency === "local" ? { query, handler, requestId, isLocal: true } : read,
+    );
     return undefined;
   }
 
@@ -173,10 +179,11 @@ export class Reads<Query, Answer> {
   /** Asks the state machine, or calls the function with which it has woken the query. */
   #ask(read: Read<Query, Answer>, index: LogIndex, answer?: () => unknown): void {
     const { query } = read;
+    const agreedTime = read.isLocal === true ? undefined : this.#hooks.agreedTime;
     let result: unknown;
     try {
       if (answer !== undefined) result = answer();
-      else if (query !== NO_QUERY) result = this.#machine.query(query, index);
+      else if (query !== NO_QUERY) result = this.#machine.query(query, index, agreedTime);
     } catch (cause) {
       return this.#onQueryFailed(read, cause);
     }

@@ -63,7 +63,7 @@ const CAUSES = "Check whether the network loses large packets (MTU), and whether
 export function statusOf(
   driver: Pick<
     Driver<never, never, never>,
-    "raft" | "space" | "members" | "leaderHint" | "waitingFor"
+    "raft" | "space" | "clocks" | "members" | "leaderHint" | "waitingFor"
   >,
   {
     address,
@@ -84,7 +84,10 @@ export function statusOf(
     clusterUid: configuration.clusterUid,
     stateMachine: stateMachineName,
     address,
-    members: driver.members.list(configuration, peers, (id) => driver.space.levelOf(id)),
+    members: driver.members.list(configuration, peers, (id) => ({
+      space: driver.space.levelOf(id),
+      clockErrorMs: driver.clocks.errorOf(id),
+    })),
     waitingFor:
       driver.waitingFor ??
       whyNoLeader(driver.raft.state) ??

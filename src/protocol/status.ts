@@ -73,6 +73,7 @@ const membersRule = arrayOf(
     lastHeardMs: optional(wholeMs),
     stalled: trueOrFalse,
     space: spaceRule,
+    clockErrorMs: optional(must<number>("a number", Number.isFinite)),
   }),
 );
 

@@ -18,9 +18,11 @@
 import type { LogIndex } from "../core/types.ts";
 import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type {
+  AgreedTime,
   AppliedCommand,
   DurableState,
   FullDiskAdvice,
+  Stamper,
   StateMachine,
 } from "../interfaces/state-machine.ts";
 import type { Table, Tables } from "../interfaces/tables.ts";
@@ -148,6 +150,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly name: string | undefined;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number | undefined;
+  readonly stamper: StateMachine["stamper"];
   readonly #machine: StateMachine<Result, Query, Answer>;
   readonly #limits: typeof defaults;
   readonly #keep: (result: Result) => Result;
@@ -190,6 +193,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#timeline = timeline;
     this.#marks = savedMarksIn(this.#tables);
     this.formatVersion = machine.formatVersion;
+    this.stamper =
+      machine.stamper && ((term, origin) => forSessions(machine.stamper?.(term, origin)));
     this.durable = machine.durable && this.#withSessions(machine.durable);
   }
 
@@ -258,8 +263,12 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return "payload" in command ? whenDiskIsFull(this.#machine, command.payload) : "accept";
   }
 
-  query(query: Query, index?: LogIndex): Answer | Wait | Promise<Answer | Wait> {
-    return this.#machine.query(query, index);
+  query(
+    query: Query,
+    index?: LogIndex,
+    agreedTime?: AgreedTime,
+  ): Answer | Wait | Promise<Answer | Wait> {
+    return this.#machine.query(query, index, agreedTime);
   }
 
   /** Returns the sessions as they are now, and the snapshot of the inner state machine. */
@@ -375,6 +384,16 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     session.results.set(sequence, record);
     return record;
   }
+}
+
+/** Returns a function that stamps the payload within a session command. */
+function forSessions(stamp: Stamper | undefined): Stamper | undefined {
+  if (stamp === undefined) return undefined;
+  return (bytes) => {
+    const command = decodeSessionCommand(bytes);
+    if (command === undefined || !("payload" in command)) return bytes;
+    return encodeSessionCommand({ ...command, payload: stamp(command.payload) });
+  };
 }
 
 function withPayload({ index, term, time }: AppliedCommand, payload: Uint8Array): AppliedCommand {

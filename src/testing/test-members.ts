@@ -171,11 +171,16 @@ class Agenda {
     const appointments = new Deadlines(this.tables, "appointments");
     await deadlines.load(time + 1);
     await appointments.load(wallTime + 1);
+    const keyEnds = new Deadlines(this.tables, "key-ends");
+    await keyEnds.load(wallTime + 1);
     let first = appointments.next;
     for await (const [, schedule] of this.#opened.get("schedules")?.range() ?? []) {
       const { next = 0 } = schedule as ScheduleStatus;
       if (next > wallTime) first = Math.min(first, next);
     }
-    return { cluster: deadlines.next - time, wall: first - wallTime };
+    return {
+      cluster: Math.min(deadlines.next - time, keyEnds.next - wallTime),
+      wall: first - wallTime,
+    };
   }
 }

@@ -3,6 +3,8 @@
 export { decodeMessage, encodeMessage, WIRE_VERSION } from "./messages.ts";
 export type {
   ClientLink,
+  ClockQuestion,
+  ClockReport,
   Connection,
   ConnectionHandler,
   FoundingMessage,

@@ -72,6 +72,9 @@ const foundingRecord = fields({
 /** Only a server that has not seen an election yet is in term 0, and all it can send is a refused PreVote. */
 const laterTerm = integer(1);
 
+/** A monotonic clock can begin anywhere. */
+const anyInteger = integer(Number.MIN_SAFE_INTEGER);
+
 /** The messages whose speed does not matter. `readRareMessage` adds the checks that compare fields. */
 const rareMessage = variants({
   PreVote: { term: laterTerm, lastLog: entryId },
@@ -99,6 +102,8 @@ const rareMessage = variants({
       record: optional(foundingRecord),
     }),
   },
+  ClockQuestion: { term: laterTerm, askedAt: anyInteger },
+  ClockReport: { term: laterTerm, askedAt: anyInteger, wallTime: natural },
 });
 
 /** Returns the encoded message as parts of one frame. The last part can be large and is not a copy. */

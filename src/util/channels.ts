@@ -39,6 +39,14 @@ export interface MonitoringEvents {
     /** Space that new data may still take. If it is not above 0, the cluster refuses new data. */
     readonly roomBytes: number;
   };
+  /** A member has compared its wall clock with the others. It does so once a second while there is a leader. */
+  readonly "quorate:clock": {
+    readonly member: string;
+    /** Whether a majority agrees on the time. */
+    readonly isAgreed: boolean;
+    /** Milliseconds by which its clock is ahead of the majority, or behind it if negative. 0 if the difference is at most a second. */
+    readonly errorMs: number;
+  };
   /** A member has taken a snapshot, or has replaced its state by the snapshot of another member. */
   readonly "quorate:snapshot": {
     readonly member: string;
@@ -61,6 +69,7 @@ export const roleChannel: EventChannel<"quorate:role"> = channel("quorate:role")
 export const turnChannel: EventChannel<"quorate:turn"> = channel("quorate:turn");
 export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync");
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");
+export const clockChannel: EventChannel<"quorate:clock"> = channel("quorate:clock");
 export const snapshotChannel: EventChannel<"quorate:snapshot"> = channel("quorate:snapshot");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");
 export const disconnectChannel: EventChannel<"quorate:disconnect"> = channel("quorate:disconnect");

@@ -12,7 +12,7 @@ import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { ask } from "./status.ts";
+import { ask, clockErrorOf } from "./status.ts";
 import type { Report } from "./status.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
@@ -193,6 +193,11 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
         `between ${id} and ${member.id} loses large packets (MTU).`,
       ]),
     ...sorted(known).flatMap(remarksOnSpace),
+    ...sorted(known).flatMap(({ id: name, clockErrorMs: errorMs }) =>
+      errorMs === undefined
+        ? []
+        : ["", `The clock of ${name} is ${clockErrorOf(errorMs)}. Synchronize it.`],
+    ),
     ...(await remarksOnSilent(status, askAt)),
   ];
 }

@@ -22,7 +22,7 @@ import {
 } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
-import { print, table } from "../terminal.ts";
+import { durationOf, print, table } from "../terminal.ts";
 
 /** The answer of an endpoint. */
 export type Report =
@@ -152,11 +152,20 @@ function rowOf(reply: Report): readonly string[] {
   ];
 }
 
+/** Returns a text such as "8 h ahead". */
+export function clockErrorOf(errorMs: number): string {
+  return `${durationOf(Math.abs(errorMs))} ${errorMs > 0 ? "ahead" : "behind"}`;
+}
+
 function decorate(line: string, reply: Report | undefined): string {
   if (reply === undefined) return styleText("bold", line);
   if ("error" in reply) return styleText("red", `${line} (${describeFailure(reply.error)})`);
   const { role, waitingFor, space = "ok", disk } = reply.status;
   if (waitingFor !== undefined) return styleText("yellow", `${line} (waits: ${waitingFor})`);
+  const { id, members } = reply.status;
+  const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
+  if (errorMs !== undefined && space === "ok")
+    return styleText("yellow", `${line} (its clock is ${clockErrorOf(errorMs)})`);
   if (space === "low")
     return styleText(
       "yellow",

@@ -35,6 +35,7 @@ import {
   changeFrom,
   decoded,
   numberIn,
+  incrementRules,
   putRules,
   readKey,
   storedOperation,
@@ -49,6 +50,7 @@ import type {
   KvRead,
   KvTransaction,
   KvWrite,
+  IncrementOptions,
   PutOptions,
   Transaction,
   WriteOptions,
@@ -195,9 +197,17 @@ export class KvClient implements AsyncDisposable {
   /**
    * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. The `status` is
    * `"wrong-type"` if the current value is not a safe integer, and `"too-large"` if the sum would not be one.
+   *
+   * With `ttlMs`, a key that this call creates expires. Later increments do not extend its lifetime, so it counts within a window:
+   *
+   * ```ts
+   * const { value = Infinity } = await client.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
+   * if (value > 100) throw new Error("too many requests");
+   * ```
    */
-  async increment(key: string, by: number = 1, options?: CallOptions): Promise<KvIncrement> {
-    const write = await this.#write({ type: "increment", key, by }, options);
+  async increment(key: string, by: number = 1, options?: IncrementOptions): Promise<KvIncrement> {
+    const operation = { type: "increment", key, by, ttlMs: options?.ttlMs } as const;
+    const write = await this.#write(operation, options, incrementRules);
     return { ...write, value: write.status === "ok" ? numberIn(write.previous) + by : undefined };
   }
 
@@ -449,7 +459,7 @@ export class KvClient implements AsyncDisposable {
    * ```
    *
    * The id of each job is the name of the schedule and the time in UTC, such as `"report/2030-01-01T01:30Z"`. Occurrences are as exact as the
-   * wall clock of the leader. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
+   * wall clocks of the members. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
    * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
    */
   schedule<Data extends Plain<Data>>(name: string, options: ScheduleOptions<Data>): Promise<void> {

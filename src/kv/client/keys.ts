@@ -43,6 +43,12 @@ export interface WriteOptions extends CallOptions {
 /** Options for `put` and `compareAndSet`. Without `ttlMs` and `lease`, the write makes the key permanent. */
 export interface PutOptions extends WriteOptions, Expiry {}
 
+/** Options for `increment`. */
+export interface IncrementOptions extends Omit<WriteOptions, "previous"> {
+  /** Lifetime of the key in milliseconds if this call creates it, from 1 up to 100 years. A key that exists keeps its expiry. */
+  readonly ttlMs?: number | undefined;
+}
+
 /** The result of `get`. */
 export interface KvRead<Value = KvValue> {
   /** The result reflects all writes up to this log index. */
@@ -104,6 +110,8 @@ export const putRules: Rules<keyof PutOptions> = {
   ttlMs: anything,
   lease: anything,
 };
+
+export const incrementRules: Rules<keyof IncrementOptions> = { ...callRules, ttlMs: anything };
 
 export function changeFrom(options: PutOptions | undefined): Change & Expiry {
   return { previous: options?.previous, ttlMs: options?.ttlMs, lease: options?.lease };

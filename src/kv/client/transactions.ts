@@ -48,8 +48,8 @@ export interface TransactionWrites {
   delete(key: string): void;
   /** Appends to a string or to bytes, or creates the key. The writes fail if the value has another type or becomes too long. */
   append(key: string, value: string | Uint8Array): void;
-  /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. */
-  increment(key: string, by?: number): void;
+  /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. `ttlMs` applies only if this creates the key. */
+  increment(key: string, by?: number, expiry?: Pick<Expiry, "ttlMs">): void;
   /** Adds a job to a queue, like `KvQueue.enqueue`. Returns its id. */
   enqueue<Data extends Plain<Data>>(
     queue: QueueDefinition<Data> | string,
@@ -100,8 +100,9 @@ export class CollectedWrites implements TransactionWrites {
     this.#add({ type: "append", key, value });
   }
 
-  increment(key: string, by: number = 1): void {
-    this.#add({ type: "increment", key, by });
+  increment(key: string, by: number = 1, expiry: Pick<Expiry, "ttlMs"> = {}): void {
+    checkOptions(expiry, { ttlMs: anything });
+    this.#add({ type: "increment", key, by, ttlMs: expiry.ttlMs });
   }
 
   enqueue(queue: Named, data: unknown, options: JobOptions = {}): string {

@@ -5,7 +5,7 @@ import { keyOnlyCodec } from "./record-codecs.ts";
 
 /** Something that expires. */
 export interface Deadline {
-  /** The first cluster time in milliseconds at which it has expired. That of an appointment is in milliseconds since 1970. */
+  /** The first cluster time in milliseconds at which it has expired. That of an appointment, or the end of a key by the wall clock, is in milliseconds since 1970. */
   readonly time: number;
   readonly kind: "key" | "lease" | "job" | "queue";
   readonly id: string;
@@ -19,7 +19,7 @@ export class Deadlines {
   /** A lower bound. So `delete` need not search, and changes of the table can be undone. */
   #next = Infinity;
 
-  /** `table` is the name of the table. Appointments have one of their own, because they follow the wall clock. */
+  /** `table` is the name of the table. Deadlines that follow the wall clock have tables of their own. */
   constructor(tables: Tables, table: string = "deadlines") {
     this.#table = tables.table(table, keyOnlyCodec);
   }
@@ -72,6 +72,12 @@ export class Deadlines {
       }
       if (this.#next > time) await this.#findFrom(time + 1);
     }
+  }
+
+  /** Returns everything that has expired at `time`, and changes nothing. */
+  async *due(time: number): AsyncGenerator<Deadline> {
+    const range = { start: sortable(Math.min(this.#next, time)), end: sortable(time + 1) };
+    for await (const [key] of this.#table.range(range)) yield deadlineFrom(key);
   }
 
   /** Finds the next deadline if there is none before `time`. A database takes long to skip records that were just deleted. */

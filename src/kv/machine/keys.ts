@@ -14,7 +14,8 @@ import type {
   VersionedValue,
 } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
-import type { Deadline, Deadlines } from "./deadlines.ts";
+import type { Deadline } from "./deadlines.ts";
+import { Deadlines } from "./deadlines.ts";
 import type { Leases } from "./leases.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
@@ -22,13 +23,14 @@ import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
 import { Views } from "./views.ts";
 import type { View } from "./views.ts";
+import { WallTime } from "./wall-time.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
 
 export class Keys {
   readonly #table: Table<VersionedValue>;
-  readonly #expiries: Expiries;
+  readonly expiries: Expiries;
   readonly #views: Views;
   readonly #changes = new LastChanges();
 
@@ -36,12 +38,12 @@ export class Keys {
     tables.onUndo(() => this.load());
     this.#table = tables.table("keys", versionedValueCodec);
     this.#views = new Views(this.#table);
-    this.#expiries = new Expiries(tables, deadlines, leases);
+    this.expiries = new Expiries(tables, deadlines, leases);
   }
 
   /** Must be called after the tables were opened or restored. Forgets the changes that were not taken. */
   load(): void {
-    this.#expiries.load();
+    this.expiries.load();
     this.#changes.take();
   }
 
@@ -90,9 +92,11 @@ export class Keys {
 
     const change = changeBy(operation, previous);
     if (change.status !== "ok") return { status: change.status, previous };
-    if (operation.type !== "append" && operation.type !== "increment") {
+    const keepsExpiry =
+      operation.type === "append" || (operation.type === "increment" && previous !== undefined);
+    if (!keepsExpiry) {
       const expiry = operation.type === "delete" ? PERMANENT : operation;
-      const replaced = this.#expiries.replace(key, expiry, moment);
+      const replaced = this.expiries.replace(key, expiry, moment);
       if (replaced !== "ok") return replaced === "lost" ? LOST : OVERLOADED;
     }
     const { index } = moment;
@@ -110,7 +114,7 @@ export class Keys {
 
   /** Deletes a key that is due or whose lease has ended. */
   expire(key: string, moment: Moment): void {
-    this.#expiries.replace(key, PERMANENT, moment);
+    this.expiries.replace(key, PERMANENT, moment);
     this.#views.keep(key);
     this.#table.delete(key);
     this.#changes.add({ type: "expire", key, value: undefined, index: moment.index });
@@ -121,18 +125,26 @@ function ok(previous: VersionedValue | undefined): KvOperationResult {
   return previous === undefined ? OK : { status: "ok", previous };
 }
 
-/** The reason why a key expires. Exactly one of the two is defined. */
+/** The reason why a key expires. It has either a deadline or a lease. */
 interface KeyExpiry {
   /** The first cluster time at which the key has expired. */
   readonly deadline: number | undefined;
   readonly lease: LogIndex | undefined;
+  /** The deadline in milliseconds since 1970, if the clocks agreed at the write. The earlier one of the two ends the key. */
+  readonly end?: number | undefined;
 }
+
+/** A read looks at so many overdue keys. If there are more, it waits in any case. */
+const MAX_OVERDUE = 1000;
 
 /** Key of the only record in the table of the total. Without a record, the total is 0. */
 const TOTAL = "total";
 
 /** The keys that expire, either at a time or together with a lease. Permanent keys have no record here. */
 export class Expiries {
+  readonly wallTime: WallTime;
+  /** The deadlines of keys by the wall clock. */
+  readonly ends: Deadlines;
   readonly #expiries: Table<KeyExpiry>;
   readonly #totals: Table<number>;
   readonly #deadlines: Deadlines;
@@ -143,6 +155,8 @@ export class Expiries {
   constructor(tables: Tables, deadlines: Deadlines, leases: Leases) {
     this.#expiries = tables.table("key-expiries", plainCodec());
     this.#totals = tables.table("key-expiry-totals", plainCodec());
+    this.wallTime = new WallTime(tables);
+    this.ends = new Deadlines(tables, "key-ends");
     this.#deadlines = deadlines;
     this.#leases = leases;
   }
@@ -150,6 +164,20 @@ export class Expiries {
   /** Reads the total. Must be called after the tables were opened or restored, or after changes of them were undone. */
   load(): void {
     this.#total = this.#totals.get(TOTAL) ?? 0;
+    this.wallTime.load();
+  }
+
+  /** Returns whether the lifetime of a key is over at this time of the wall clock. */
+  isOverdue(key: string, wallTime: number): boolean {
+    return wallTime >= (this.#expiries.get(key)?.end ?? Infinity);
+  }
+
+  /** Like `isOverdue`, for any of the keys that `isRead` accepts. */
+  async hasOverdue(isRead: (key: string) => boolean, wallTime: number): Promise<boolean> {
+    let count = 0;
+    for await (const { id } of this.ends.due(wallTime))
+      if (isRead(id) || (count += 1) > MAX_OVERDUE) return true;
+    return false;
   }
 
   /**
@@ -166,7 +194,9 @@ export class Expiries {
     if (ttlMs !== undefined) {
       const deadline = timeAfter(moment, ttlMs);
       this.#deadlines.set(deadlineOf(key, deadline));
-      this.#add(key, { deadline, lease: undefined });
+      const end = this.wallTime.at(deadline);
+      if (end !== undefined) this.ends.set(deadlineOf(key, end));
+      this.#add(key, { deadline, lease: undefined, end });
     }
     return "ok";
   }
@@ -180,7 +210,8 @@ export class Expiries {
   #forget(key: string, kept: LogIndex | undefined): void {
     const expiry = this.#total === 0 ? undefined : this.#expiries.get(key);
     if (expiry === undefined) return;
-    const { deadline, lease } = expiry;
+    const { deadline, lease, end } = expiry;
+    if (end !== undefined) this.ends.delete(deadlineOf(key, end));
     if (deadline !== undefined) this.#deadlines.delete(deadlineOf(key, deadline));
     if (lease !== undefined && lease !== kept) this.#leases.detach(lease, "key", key);
     this.#expiries.delete(key);

@@ -7,10 +7,12 @@ import type { LogIndex } from "../../core/types.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Clock } from "../../interfaces/clock.ts";
 import type {
+  AgreedTime,
   AppliedCommand,
   DurableState,
   FullDiskAdvice,
   LedCluster,
+  Stamper,
   StateMachine,
 } from "../../interfaces/state-machine.ts";
 import type { Tables } from "../../interfaces/tables.ts";
@@ -34,9 +36,11 @@ import { JobAnswers, topicOfDeadLetters } from "./jobs/answers.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Schedules } from "./jobs/schedules.ts";
 import { Keys } from "./keys.ts";
+import type { Expiries } from "./keys.ts";
 import { Leases } from "./leases.ts";
 import { Locks } from "./locks.ts";
 import type { Handlers, Moment } from "./moment.ts";
+import { OverdueReads } from "./overdue-reads.ts";
 import { executeEffects, executeForJob, executeTransaction } from "./transactions.ts";
 import { UndoableTables } from "./undoable-tables.ts";
 import { Watches } from "./watch/watches.ts";
@@ -52,6 +56,9 @@ const NOTHING: MachineAnswer = { type: "get", found: undefined };
 /** Lets the runner of machines read the keys. Clients cannot send this query. */
 export interface VisitQuery {
   readonly type: "visit";
+  /** The range of the keys that it can read. By default, all of them. */
+  readonly start?: string;
+  readonly end?: string;
   readonly visit: (keys: Keys) => Promise<MachineAnswer | Wait> | void;
 }
 
@@ -77,6 +84,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   readonly #leases: Leases;
   readonly #locks: Locks;
   readonly #keys: Keys;
+  readonly #expiries: Expiries;
+  readonly #overdueReads: OverdueReads;
   readonly #jobs: Jobs;
   readonly #jobAnswers: JobAnswers;
   readonly #schedules: Schedules;
@@ -104,6 +113,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     this.#leases = new Leases(this.#tables, this.#deadlines);
     this.#locks = new Locks(this.#tables, this.#leases, (id) => topics.notify(topicOf(id)));
     this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases);
+    this.#expiries = this.#keys.expiries;
+    this.#overdueReads = new OverdueReads(this.#expiries, clock);
     this.#jobs = new Jobs(
       this.#tables,
       { deadlines: this.#deadlines, leases: this.#leases },
@@ -137,15 +148,21 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   commandDue(cluster: LedCluster): KvCommand | undefined {
     this.#known = { time: cluster.time, at: this.#clock.now() };
     const { next } = this.#deadlines;
+    const { time, wallTime } = cluster;
     const isTickDue =
-      (next < Infinity && cluster.time >= Math.min(next, this.#time + MAX_IDLE_MS)) ||
-      cluster.time >= this.#jobs.finished.deadlines.next;
+      (next < Infinity && time >= Math.min(next, this.#time + MAX_IDLE_MS)) ||
+      time >= this.#jobs.finished.deadlines.next ||
+      (wallTime !== undefined && wallTime >= this.#expiries.ends.next);
     return (
       this.#format.commandDue(cluster) ??
       // Before every command, everything expires that is due. A tick is the last choice, because one can be due each time.
-      this.#schedules.commandDue(Math.floor(this.#clock.wallTime())) ??
+      (wallTime === undefined ? undefined : this.#schedules.commandDue(wallTime)) ??
       (isTickDue ? { type: "tick" } : undefined)
     );
+  }
+
+  stamper(term: number, origin: number | undefined): Stamper | undefined {
+    return this.#expiries.wallTime.stamper(term, origin);
   }
 
   /** Refuses commands that the caller has encoded: `quorate/kv` does not export their format. */
@@ -158,8 +175,20 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     return command === undefined ? "refuse" : adviceFor(command);
   }
 
-  query(query: StoreQuery, index?: LogIndex): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
+  query(
+    query: StoreQuery,
+    index?: LogIndex,
+    agreedTime?: AgreedTime,
+  ): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
     if (index !== undefined) this.#watches.onApplied(index);
+    const readsKeys = query.type === "get" || query.type === "range" || query.type === "visit";
+    if (agreedTime === undefined || !readsKeys || this.#expiries.ends.next === Infinity)
+      return this.#answer(query);
+    const keys = query.type === "get" ? { key: query.key } : { start: query.start, end: query.end };
+    return this.#overdueReads.answer(keys, agreedTime, () => this.#answer(query));
+  }
+
+  #answer(query: StoreQuery): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
     switch (query.type) {
       case "get":
         return { type: "get", found: this.#keys.get(query.key) };
@@ -200,6 +229,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     this.#keys.load();
     await this.#deadlines.load();
     await this.#jobs.finished.deadlines.load();
+    await this.#expiries.ends.load();
     await this.#schedules.load();
   }
 
@@ -236,8 +266,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   #applyCommand(command: AppliedCommand): KvResult | Promise<KvResult> {
     this.#time = command.time;
     const next = Math.min(this.#deadlines.next, this.#jobs.finished.deadlines.next);
-    if (command.time < next) return this.#execute(command);
-    return this.#expire(command).then(() => this.#execute(command));
+    this.#expiries.wallTime.onCommand(command);
+    const wallTime = this.#expiries.wallTime.at(command.time) ?? -1;
+    if (command.time < next && wallTime < this.#expiries.ends.next)
+      return this.#execute(command);
+    return this.#expire(command, wallTime).then(() => this.#execute(command));
   }
 
   #execute(entry: AppliedCommand): KvResult | Promise<KvResult> {
@@ -277,7 +310,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
       "renew-lease": ({ lease, lowestRequest }, moment) =>
         this.#leases.renew(lease, lowestRequest, moment) ? OK : LOST,
       "end-lease": ({ lease }, moment) => this.#endLeaseNow(lease, moment),
-      tick: (_, { time }) => this.#deadlines.load(time + 1).then(() => OK),
+      tick: async (_, { time }) => {
+        await this.#deadlines.load(time + 1);
+        await this.#expiries.ends.load((this.#expiries.wallTime.at(time) ?? -1) + 1);
+        return OK;
+      },
       acquire: (command, moment) => ({
         status: "requested",
         state: this.#locks.acquire(command, moment),
@@ -318,7 +355,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   }
 
   /** Removes everything that has expired at this moment. */
-  async #expire(moment: Moment): Promise<void> {
+  async #expire(moment: Moment, wallTime: number): Promise<void> {
     this.#expired = 0;
     for await (const { kind, id } of this.#deadlines.takeDue(moment.time)) {
       if (kind === "key") this.#keys.expire(id, moment);
@@ -328,6 +365,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     }
     for await (const due of this.#jobs.finished.deadlines.takeDue(moment.time))
       this.#jobs.onDeadline(due, moment);
+    for await (const { id } of this.#expiries.ends.takeDue(wallTime)) {
+      this.#keys.expire(id, moment);
+      await this.#onExpired();
+    }
+    this.#overdueReads.wake();
     this.#assignReleased(moment);
     this.#reportChanges();
   }

@@ -8,6 +8,8 @@
  *
  * The first is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian, and text is UTF-8.
  *
+ * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `machine/wall-time.ts`.
+ *
  * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
  * contains an invalid command anyway, every member returns the result `invalid-command`.
  */
@@ -72,6 +74,12 @@ const CAN_WAIT = 1;
 const TEXT_PUT = 2;
 const BYTES_PUT = 3;
 const CALL = 4;
+const STAMP = 16;
+
+const STAMP_BYTES = 9;
+
+/** An origin beyond this counts as unknown, so that all sums are safe integers. */
+const MAX_ORIGIN = 2 ** 50;
 
 const commandRule = commandIn(commands);
 
@@ -90,9 +98,10 @@ export function encodeCommand(given: KvCommand): Uint8Array {
 
 /**
  * Decodes a command. Returns `undefined` if the bytes are not a valid command of this format version. Byte values in the
- * command can be views of `bytes`.
+ * command can be views of `payload`.
  */
-export function decodeCommand(bytes: Uint8Array, version: number): KvCommand | undefined {
+export function decodeCommand(payload: Uint8Array, version: number): KvCommand | undefined {
+  const bytes = payload[0] === STAMP ? payload.subarray(STAMP_BYTES) : payload;
   const [kind] = bytes;
   try {
     if (kind === TEXT_PUT || kind === BYTES_PUT) return decodePut(new ByteReader(bytes));
@@ -104,6 +113,24 @@ export function decodeCommand(bytes: Uint8Array, version: number): KvCommand | u
   } catch {
     return undefined;
   }
+}
+
+/** Puts a stamp in front of an encoded command. */
+export function stamped(payload: Uint8Array, origin: number | undefined): Uint8Array {
+  const writer = new ByteWriter(STAMP_BYTES + payload.length);
+  writer.byte(STAMP);
+  writer.double(origin ?? Infinity);
+  writer.bytesOf(payload);
+  return writer.bytes;
+}
+
+/** Returns the stamp of an encoded command, if it has one. */
+export function stampOf(payload: Uint8Array): { readonly origin: number | undefined } | undefined {
+  if (payload[0] !== STAMP || payload.length < STAMP_BYTES) return undefined;
+  const origin = new ByteReader(payload.subarray(1)).double();
+  return {
+    origin: Number.isInteger(origin) && Math.abs(origin) <= MAX_ORIGIN ? origin : undefined,
+  };
 }
 
 /** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */

@@ -91,11 +91,13 @@ interface AppendOperation extends Change {
   readonly value: string | Uint8Array;
 }
 
-/** Adds `by` to a number. Both must be safe integers. A key that does not exist counts as 0. Keeps the expiry of the key. */
+/** Adds `by` to a number. Both must be safe integers. A key that does not exist counts as 0. Keeps the expiry of a key that exists. */
 interface IncrementOperation {
   readonly type: "increment";
   readonly key: string;
   readonly by: number;
+  /** Lifetime of the key in milliseconds if this operation creates it. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** An operation on a single key. */
@@ -148,7 +150,11 @@ export const keyOperations = {
     result,
     whenDiskIsFull: "refuse",
   }),
-  increment: command({ fields: { key, by: safeInteger }, result, whenDiskIsFull: "refuse" }),
+  increment: command({
+    fields: { key, by: safeInteger, ttlMs: expiry.ttlMs },
+    result,
+    whenDiskIsFull: "refuse",
+  }),
 };
 
 /** The fields of an operation that sets a key, or deletes it if there is no value. */

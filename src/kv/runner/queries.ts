@@ -45,6 +45,8 @@ export class QueryRunner {
     if (isKnown(machine, "queries", target))
       return {
         type: "visit",
+        start: `${machine.name}/`,
+        end: endOfPrefix(`${machine.name}/`),
         visit: (keys) => this.#ask(machine, target, keys.view(machine.name)),
       };
     const { id, role, leaderHint: leader } = this.#runner.host.status();

@@ -210,7 +210,7 @@ export class Members {
   list(
     configuration: Configuration,
     peers: readonly PeerStatus[],
-    spaceOf?: (id: NodeId) => MemberStatus["space"],
+    reportsOf?: (id: NodeId) => Pick<MemberStatus, "space" | "clockErrorMs">,
   ): readonly MemberStatus[] {
     return membersOf(configuration).map(({ id, address }) => {
       const peer = peers.find((each) => each.id === id);
@@ -222,7 +222,7 @@ export class Members {
         entriesBehind: peer?.entriesBehind,
         lastHeardMs: peer?.lastHeardMs,
         stalled: peer?.stalled ?? false,
-        space: spaceOf?.(id),
+        ...reportsOf?.(id),
       };
     });
   }

@@ -17,7 +17,11 @@ class ScheduledStore extends QueueStore {
   /** Returns the command that a leader proposes at a time, such as "2030-01-01 02:30". */
   commandAt(time: string): KvCommand | undefined {
     this.clock.wallStart = Date.parse(`${time}Z`) - this.clock.now();
-    const cluster = { time: this.time, formatVersion: FORMAT_VERSION };
+    const cluster = {
+      time: this.time,
+      formatVersion: FORMAT_VERSION,
+      wallTime: this.clock.wallTime(),
+    };
     return this.store.machine.commandDue(cluster);
   }
 
@@ -97,14 +101,30 @@ test("store rule 45: an occurrence that two leaders have found due adds one job"
 test("store rule 45: an occurrence adds no second job if the wall clock is set back", async () => {
   const store = new ScheduledStore();
   const worker = await store.worker();
-  await store.schedule({ cron: "30 * * * *" });
-  await store.lead("2030-01-01 02:00", "2030-01-01 02:30");
-  expect(await store.done(worker, 1)).toBe("ok");
-  await store.lead("2030-01-01 01:00", "2030-01-01 01:45", "2030-01-01 02:30", "2030-01-01 03:00");
-  expect(await store.status()).toMatchObject({ finished: 1, running: 0 });
-  await store.lead("2030-01-01 03:30");
-  expect(await store.running(worker)).toEqual(["s/2030-01-01T03:30Z"]);
+  await store.schedule({ cron: "10,20,30 2 * * *" });
+  const times = ["02:05", "02:10", "02:20", "02:30"].map((time) => `2030-01-01 ${time}`);
+  await store.lead(...times);
+  for (const claim of [1, 2, 3]) expect(await store.done(worker, claim)).toBe("ok");
+  await store.lead("2030-01-01 02:15", ...times.slice(2));
+  expect(await store.status()).toMatchObject({ finished: 3, running: 0 });
+  await store.lead("2030-01-02 02:10");
+  expect(await store.running(worker)).toEqual(["s/2030-01-02T02:10Z"]);
 });
+
+test.each(["12:05", "20:00"])(
+  "store rule 76: a schedule goes on after all clocks have shown %s for a moment",
+  async (wrong) => {
+    const store = new ScheduledStore();
+    const worker = await store.worker();
+    await store.schedule({ cron: "* * * * *" });
+    await store.lead("2030-01-01 11:59:30", "2030-01-01 12:00", `2030-01-01 ${wrong}:01`);
+    await store.lead("2030-01-01 12:00:04");
+    expect(await store.next()).toEqual(["2030-01-01T12:01"]);
+    for (const claim of [1, 2]) await store.done(worker, claim);
+    await store.lead("2030-01-01 12:01", `2030-01-01 ${wrong}`);
+    expect(await store.running(worker)).toEqual(["s/2030-01-01T12:01Z"]);
+  },
+);
 
 test("store rule 45: an occurrence adds one job if the schedule changes while the leader proposes it", async () => {
   const store = new ScheduledStore();

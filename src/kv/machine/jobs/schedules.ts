@@ -1,5 +1,5 @@
 /**
- * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader decides with its wall clock which occurrence is
+ * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader decides with the agreed wall time which occurrence is
  * due and computes the next one, and all members apply its decision. Each decision names the revision of the schedule that the leader has seen.
  * So each occurrence adds one job, even if two leaders have decided about it or the schedule has changed in the meantime.
  */
@@ -32,12 +32,19 @@ const MINUTE = 60_000;
 /** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
 const MIN_CATCH_UP_MS = MINUTE;
 
-/** If the last occurrence is so far in the future, the wall clock of a leader was wrong. */
-const WRONG_BY_MS = 24 * 60 * MINUTE;
+/** If the clocks are set back by more than this, a schedule repeats occurrences instead of waiting. */
+const MAX_SETBACK_MS = 60 * MINUTE;
+
+/** The agreed time can go back by so much if another clock begins to count. */
+const CLOCK_NOISE_MS = 2_000;
 
 interface Schedule extends ScheduleStatus, ScheduleSettings {
   /** Log index of the last change of this record. */
   readonly revision: LogIndex;
+  /** The highest occurrence that has added a job, if the clocks were set back since. */
+  readonly highest?: number | undefined;
+  /** From this occurrence up to `last`, none was missed. */
+  readonly since?: number | undefined;
 }
 
 export class Schedules {
@@ -50,6 +57,8 @@ export class Schedules {
   readonly #checkAt = new Map<string, number>();
   /** The schedules that the leader will check although they are not due. */
   #checks: Iterator<string> = this.#checkAt.keys();
+  /** The latest wall time that this member has seen, until the clocks are set back. */
+  #latestTime = 0;
 
   constructor(tables: Tables, jobs: Jobs) {
     this.#table = tables.table("schedules", plainCodec());
@@ -70,8 +79,8 @@ export class Schedules {
     const found = this.#table.get(name);
     if (found === undefined && this.#checkAt.size >= MAX_SCHEDULES) return FULL;
     if (found !== undefined && hasSettings(found, settings)) return OK;
-    const { last, next } = found ?? {};
-    this.#table.set(name, { ...settings, revision: index, last, next });
+    const { last, next, highest, since } = found ?? {};
+    this.#table.set(name, { ...settings, revision: index, last, next, highest, since });
     this.#checkAt.set(name, 0);
     return OK;
   }
@@ -82,8 +91,13 @@ export class Schedules {
     return OK;
   }
 
-  /** Returns the command that the leader should propose now, if there is one. `time` is that of its wall clock. */
+  /** Returns the command that the leader should propose now, if there is one. `time` is the agreed wall time. */
   commandDue(time: number): ClockCommand | undefined {
+    if (time < this.#latestTime - CLOCK_NOISE_MS) {
+      for (const name of this.#checkAt.keys()) this.#checkAt.set(name, 0);
+      this.#latestTime = time;
+    }
+    this.#latestTime = Math.max(this.#latestTime, time);
     const steps = this.#stepsDue(time);
     if (steps.length > 0) return { type: "clock", time, steps };
     return time < this.#jobs.appointments.next
@@ -100,6 +114,7 @@ export class Schedules {
     moment: Moment,
     onDue: () => Promise<void> | undefined,
   ): Promise<ResultOf<"clock">> {
+    this.#latestTime = Math.max(this.#latestTime, time);
     for await (const due of this.#jobs.appointments.takeDue(time)) {
       this.#jobs.onDeadline(due, moment);
       await onDue();
@@ -114,7 +129,7 @@ export class Schedules {
     const start = after === undefined ? undefined : `${after}\0`;
     for await (const [, schedule] of this.#table.range({ start })) {
       if (schedules.length === limit) break;
-      const { data: _, revision: __, ...status } = schedule;
+      const { data: _, revision: __, highest: ___, since: ____, ...status } = schedule;
       schedules.push(status);
     }
     return schedules;
@@ -127,7 +142,7 @@ export class Schedules {
   ): void {
     const schedule = this.#table.get(name);
     if (schedule?.revision !== revision) return;
-    let { last } = schedule;
+    let { last, highest, since } = schedule;
     if (occurrence !== undefined && !this.#isSkipped(schedule)) {
       const { queue, data } = schedule;
       const job = { type: "enqueue", queue, id: jobIdOf(name, occurrence), data } as const;
@@ -136,9 +151,12 @@ export class Schedules {
         this.#checkAt.set(name, time + MINUTE);
         return;
       }
+      const before = Math.max(last ?? 0, highest ?? 0);
+      highest = before > occurrence ? before : undefined;
+      if (occurrence !== schedule.next || occurrence < (last ?? Infinity)) since = occurrence;
       last = occurrence;
     }
-    this.#table.set(name, { ...schedule, revision: moment.index, last, next });
+    this.#table.set(name, { ...schedule, revision: moment.index, last, next, highest, since });
     this.#checkAt.set(name, next);
   }
 
@@ -147,7 +165,7 @@ export class Schedules {
   }
 
   #stepsDue(now: number): readonly ScheduleStep[] {
-    // One other schedule is checked each time. So all recover if a wall clock was wrong, or if the clocks of a time zone change on another day
+    // One other schedule is checked each time. So all recover if the clocks of a time zone change on another day
     // than they would have according to an older version of Node.
     const checked = this.#checks.next();
     if (checked.done === true) this.#checks = this.#checkAt.keys();
@@ -170,21 +188,31 @@ export class Schedules {
 /** Returns what must happen to a schedule now: it is due, or its next occurrence must be computed. */
 function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
   const { name, revision, catchUpMs, last = 0, next: expected = Infinity } = schedule;
-  // If the clock was set back after the last occurrence, that must not add a second job.
-  const begin = last > now + WRONG_BY_MS ? 0 : last;
+  const begin = isPast(schedule, now) ? last : 0;
   // No occurrence before the expected one was missed.
   const missedSince = Math.min(now, expected - 1);
   const oldest = now - Math.max(catchUpMs, MIN_CATCH_UP_MS);
   try {
     const cron = new Cron(schedule.cron, schedule.timeZone);
     const occurrence = cron.latest(Math.max(begin, missedSince, oldest - 1), now);
-    const next = cron.next(Math.max(begin, now));
-    if (occurrence !== undefined) return { name, revision, occurrence, next };
+    const hasRun = (time: number): boolean => time === last || time === schedule.highest;
+    let next = cron.next(Math.max(begin, now));
+    while (hasRun(next)) next = cron.next(next);
+    if (occurrence !== undefined && !hasRun(occurrence))
+      return { name, revision, occurrence, next };
     return next === schedule.next ? undefined : { name, revision, next };
   } catch {
     // This version of Node does not know the time zone. The schedule waits for another leader.
     return undefined;
   }
+}
+
+/**
+ * Returns whether the occurrences up to `last` are over. If the clocks were set back, they are over only if the schedule has gone through
+ * them. A clock that was ahead for a moment has jumped over them.
+ */
+function isPast({ last = 0, since = last }: Schedule, now: number): boolean {
+  return now >= since - CLOCK_NOISE_MS && now >= last - MAX_SETBACK_MS;
 }
 
 /** Returns the id of the job of an occurrence, such as "report/2030-01-01T00:00Z". */
