@@ -117,7 +117,7 @@ export class SimProcess {
     const { offsetUs, driftPpm } = schedule.clocks[slot] ?? { offsetUs: 0, driftPpm: 0 };
     this.usualDriftPpm = driftPpm;
     this.applyUs = schedule.clocks[slot]?.applyUs ?? 0;
-    this.oscillator = new Oscillator(scheduler, offsetUs, driftPpm);
+    this.oscillator = new Oscillator(scheduler, offsetUs, driftPpm, slot);
   }
 
   get address(): string {

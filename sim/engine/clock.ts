@@ -14,12 +14,15 @@ import type { Actor, Scheduler, SimEvent } from "./scheduler.ts";
 
 /** The hardware clock of a node. The clocks of all its incarnations use it. */
 export class Oscillator {
+  /** `undefined` for a client. */
+  readonly slot: number | undefined;
   readonly #scheduler: Scheduler;
   #driftPpm: number;
   #sinceUs = 0;
   #localUs: number;
 
-  constructor(scheduler: Scheduler, offsetUs: number, driftPpm: number) {
+  constructor(scheduler: Scheduler, offsetUs: number, driftPpm: number, slot?: number) {
+    this.slot = slot;
     this.#scheduler = scheduler;
     this.#localUs = offsetUs;
     this.#driftPpm = driftPpm;
@@ -88,7 +91,7 @@ export class SimClock implements Clock {
   }
 
   wallTime(): number {
-    return this.#scheduler.wallMs;
+    return this.#scheduler.wallMsOf(this.#oscillator.slot);
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {

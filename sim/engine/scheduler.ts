@@ -9,7 +9,8 @@
 
 import { MessageChannel } from "node:worker_threads";
 import { RollingHash } from "../util/rolling-hash.ts";
-import { wallClockMs } from "./wall-clock.ts";
+import { steadyMs, wallClockMs } from "./wall-clock.ts";
+import type { SteadyClocks } from "./wall-clock.ts";
 
 /** A simulated process: one incarnation of a node, or a client. */
 export interface Actor {
@@ -64,6 +65,8 @@ export class Scheduler {
   readonly hash: RollingHash = new RollingHash();
   /** Milliseconds by which the wall clock was set ahead for the rest of the run. It jumps all the same. */
   wallLeadMs = 0;
+  /** If it is set, only `Date.now` jumps, and `wallTime` of the clocks does not. */
+  steadyClocks: SteadyClocks | undefined;
   readonly #hooks: SchedulerHooks;
   readonly #enter: (begin: () => void) => void;
   readonly #heap: SimEvent[] = [];
@@ -86,6 +89,12 @@ export class Scheduler {
   /** The time that the wall clock shows, in milliseconds since 1970. */
   get wallMs(): number {
     return wallClockMs(this.#nowUs) + this.wallLeadMs;
+  }
+
+  /** Returns the `wallTime` of a node, or of a client if there is no `slot`. */
+  wallMsOf(slot: number | undefined): number {
+    if (this.steadyClocks === undefined) return this.wallMs;
+    return steadyMs(this.steadyClocks, this.#nowUs, slot) + this.wallLeadMs;
   }
 
   /** Number of events run so far. Histories use it as their clock. */

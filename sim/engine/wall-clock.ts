@@ -12,6 +12,24 @@ const MAX_JUMP_MS = 3_600_000;
 /** Earliest time that the wall clock can show. It can also jump up to two hours ahead of this. */
 export const EARLIEST_MS: number = BEGIN_MS - MAX_JUMP_MS;
 
+/** The wall clocks of a run in which they do not jump. */
+export interface SteadyClocks {
+  /** The clock of this node is wrong by hours from time to time, until `untilUs`. */
+  readonly wrong?: { readonly slot: number; readonly untilUs: number };
+}
+
+/** Returns the time of a correct wall clock. A minute begins after ten seconds. */
+export function correctMs(nowUs: number): number {
+  return BEGIN_MS + 10_000 + Math.floor(nowUs / 1000);
+}
+
+/** Returns the time of the wall clock of a node, or of a client if there is no `slot`. */
+export function steadyMs({ wrong }: SteadyClocks, nowUs: number, slot: number | undefined): number {
+  if (wrong === undefined || slot !== wrong.slot || nowUs >= wrong.untilUs) return correctMs(nowUs);
+  const hours = new Rng(Math.floor(nowUs / 3_000_000), `wrong clock ${slot}`).pick([0, 8, 8, -8]);
+  return correctMs(nowUs) + hours * 3_600_000;
+}
+
 /** Returns what `Date.now` returns at a simulated time. It depends on nothing else. */
 export function wallClockMs(nowUs: number): number {
   const second = Math.floor(nowUs / 1_000_000);

@@ -9,6 +9,7 @@ import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";
 import { ledgerOptions } from "./ledger.ts";
 import type { KvOperation } from "./operation.ts";
+import { steadyClocksOf } from "./wall-clocks.ts";
 import { KvWorkload } from "./workload.ts";
 
 export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
@@ -26,6 +27,7 @@ export function kvApplicationOf(
       return storeOfBuild(formatVersionOf(slot), { clock, tables, ...ledgerOptions(slot, clock) });
     },
     workload: (world) => new KvWorkload(world),
-    checks: (ghost, schedule) => new KvChecks(ghost, allowsLeases(schedule)),
+    checks: (ghost, schedule) =>
+      new KvChecks(ghost, allowsLeases(schedule), steadyClocksOf(schedule)?.wrong?.untilUs),
   };
 }

@@ -12,6 +12,7 @@ import { LedgerChecks } from "./ledger-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { ProgramChecks } from "./program-checks.ts";
+import { problemOfWrongClock } from "./wall-clocks.ts";
 
 export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #ghost: Ghost;
@@ -22,9 +23,11 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #programs: ProgramChecks;
   readonly #ledger: LedgerChecks;
   readonly #hasSimilarClocks: boolean;
+  readonly #wrongUntilUs: number;
 
-  /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. */
-  constructor(ghost: Ghost, hasSimilarClocks: boolean = true) {
+  /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. `wrongUntilUs`: until when one wall clock can be wrong. */
+  constructor(ghost: Ghost, hasSimilarClocks: boolean = true, wrongUntilUs: number = 0) {
+    this.#wrongUntilUs = wrongUntilUs;
     this.#ghost = ghost;
     this.#machines = new MachineChecks(ghost);
     this.#clients = new ClientChecks(ghost, this.#machines);
@@ -43,6 +46,11 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#clients.onCommit();
     this.#ledger.onCommit();
     if (this.#hasSimilarClocks) this.#leases.onCommit();
+    const { golden } = this.#ghost;
+    const last = golden.at(golden.lastIndex);
+    if (last === undefined || last.timeUs >= this.#wrongUntilUs) return;
+    const problem = problemOfWrongClock(this.#machines.model.store, last.entry.time, last.timeUs);
+    if (problem !== undefined) this.#ghost.report("S48", problem, undefined);
   }
 
   onApplied(view: NodeView, { commands, results }: AppliedBatch): void {

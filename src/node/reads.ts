@@ -83,14 +83,14 @@ export class Reads<Query, Answer> {
   }
 
   /** Queues a read. Returns the reason if it was refused. */
-  add(read: Read<Query, Answer>, consistency: Consistency): RaftError | undefined {
+  add(given: Read<Query, Answer>, consistency: Consistency): RaftError | undefined {
     if (this.#size >= this.#maxReads)
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.#size += 1;
-    const { query, handler, requestId } = read;
-    this.#queues[consistency].push(
-      consistency === "local" ? { query, handler, requestId, isLocal: true } : read,
-    );
+    const { query, handler, requestId } = given;
+    const read: Read<Query, Answer> =
+      consistency === "local" ? { query, handler, requestId, isLocal: true } : given;
+    this.#queues[consistency].push(read);
     return undefined;
   }
 

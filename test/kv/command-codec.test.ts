@@ -81,7 +81,9 @@ const EXAMPLES: {
     ],
   ],
   append: [[{ type: "append", key: "k", value: "v" }, "00 94 a6617070656e64 a16ba176d40000"]],
-  increment: [[{ type: "increment", key: "k", by: -1 }, "00 93 a9696e6372656d656e74 a16bff"]],
+  increment: [
+    [{ type: "increment", key: "k", by: -1, ttlMs: 5 }, "00 94 a9696e6372656d656e74 a16bff05"],
+  ],
   transaction: [
     [
       { type: "transaction", when: [absent], then: [put], else: [get] },
