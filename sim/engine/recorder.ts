@@ -167,7 +167,7 @@ export class Recorder {
     if (this.#listener === undefined) return;
     const { from: node, to, id, message } = packet;
     const text = textOf(message);
-    const term = message.type === "Founding" ? 0 : message.term;
+    const term = "term" in message ? message.term : 0;
     this.emit({
       type: "send",
       node,

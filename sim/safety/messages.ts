@@ -39,6 +39,8 @@ export class MessageChecks {
   onSend(message: PeerMessage): void {
     const view = this.#ghost.view(message.from);
     if (view === undefined) return;
+    // The comparison of clocks has nothing to do with terms and disks, and never rests.
+    if (message.type === "ClockQuestion" || message.type === "ClockReport") return;
     const { slot } = view;
     if (this.#failed.get(slot)?.isKnown === true) this.#checkSilence(view, message);
     if (message.type === "Founding") return this.#checkFounding(view, message);
@@ -124,9 +126,8 @@ export class MessageChecks {
     this.#ghost.report("L5", text, view.slot);
   }
 
-  /** S25. Snapshot chunks and the time are allowed, because they do not depend on the failed write. */
+  /** S25. Snapshot chunks are allowed, because they do not depend on the failed write. */
   #checkSilence(view: NodeView, { type }: PeerMessage): void {
-    if (type === "ClockQuestion" || type === "ClockReport") return;
     if (type === "SnapshotChunk" || type === "SnapshotChunkResponse" || type === "StateRequest")
       return;
     const text = `${view.id} sends a ${type} after one of its disk writes has failed`;

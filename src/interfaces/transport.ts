@@ -65,12 +65,11 @@ export interface ClockQuestion {
   readonly type: "ClockQuestion";
   readonly from: NodeId;
   readonly to: NodeId;
-  readonly term: Term;
   /** The time of the sender's monotonic clock in milliseconds. */
   readonly askedAt: number;
 }
 
-/** Answers a `ClockQuestion`, and repeats its `term` and `askedAt`. */
+/** Answers a `ClockQuestion`, and repeats its `askedAt`. */
 export interface ClockReport extends Omit<ClockQuestion, "type"> {
   readonly type: "ClockReport";
   /** Milliseconds since 1970. */

@@ -92,7 +92,7 @@ export class WallClocks {
   onTurn(): void {
     if (!this.#isUsed) return;
     this.#look();
-    const { now, leader, currentTerm: term } = this.#state;
+    const { now, leader } = this.#state;
     const { raft, transport } = this.#settings;
     const intervalMs = this.#isComparing ? raft.heartbeatIntervalMs : ASK_EVERY_MS;
     if (leader === undefined || now < this.#askedAt + intervalMs) return;
@@ -101,14 +101,14 @@ export class WallClocks {
     this.#report();
     for (const { id: to } of membersOf(configurationOf(this.#state))) {
       if (to === raft.id) continue;
-      transport.send({ type: "ClockQuestion", from: raft.id, to, term, askedAt: Math.floor(now) });
+      transport.send({ type: "ClockQuestion", from: raft.id, to, askedAt: Math.floor(now) });
     }
   }
 
-  onQuestion({ from: to, to: from, term, askedAt }: ClockQuestion): void {
+  onQuestion({ from: to, to: from, askedAt }: ClockQuestion): void {
     const { clock, transport } = this.#settings;
     const wallTime = Math.max(0, Math.floor(clock.wallTime()));
-    transport.send({ type: "ClockReport", from, to, term, askedAt, wallTime });
+    transport.send({ type: "ClockReport", from, to, askedAt, wallTime });
   }
 
   onReport({ from, askedAt, wallTime }: ClockReport): void {

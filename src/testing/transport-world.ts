@@ -314,8 +314,8 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "SnapshotChunk", ...base, ...bytes, done: true },
     { type: "SnapshotChunkResponse", ...base, snapshotId: "snapshot", next: 2 },
     { type: "StateRequest", ...base, minIndex: large },
-    { type: "ClockQuestion", ...base, askedAt: large },
-    { type: "ClockReport", ...base, askedAt: 1, wallTime: large },
+    { type: "ClockQuestion", from, to, askedAt: large },
+    { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     {
       type: "SpaceReport",
       ...base,

@@ -102,8 +102,8 @@ const rareMessage = variants({
       record: optional(foundingRecord),
     }),
   },
-  ClockQuestion: { term: laterTerm, askedAt: anyInteger },
-  ClockReport: { term: laterTerm, askedAt: anyInteger, wallTime: natural },
+  ClockQuestion: { askedAt: anyInteger },
+  ClockReport: { askedAt: anyInteger, wallTime: natural },
 });
 
 /** Returns the encoded message as parts of one frame. The last part can be large and is not a copy. */
