@@ -162,7 +162,7 @@ export class MessageChecks {
    * S3. Pre-votes and granted pre-votes are exempt, because their term is only proposed. So are responses to snapshot
    * chunks, which repeat the leader's term.
    */
-  #checkTerm(view: NodeView, message: Exclude<PeerMessage, FoundingMessage>): void {
+  #checkTerm(view: NodeView, message: Extract<PeerMessage, { term: Term }>): void {
     const { type, term } = message;
     if (type === "PreVote" || type === "SnapshotChunkResponse") return;
     if (type === "PreVoteResponse" && message.voteGranted) return;

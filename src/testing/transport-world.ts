@@ -261,7 +261,7 @@ export class World {
 }
 
 function isAlike(one: PeerMessage, other: PeerMessage): boolean {
-  if (one.type === "Founding" || other.type === "Founding") return one.type === other.type;
+  if (!("term" in one && "term" in other)) return one.type === other.type;
   return one.type === other.type && one.term === other.term;
 }
 
