@@ -152,7 +152,13 @@ const message: fc.Arbitrary<PeerMessage> = fc.oneof(
   fc.record({ type: of("SnapshotChunkResponse"), ...header, snapshotId: text, next: integer }),
   fc.record({ type: of("StateRequest"), ...header, minIndex: integer }),
   fc.record({ type: of("ClockQuestion"), from: header.from, to: header.to, askedAt: integer }),
-  fc.record({ type: of("ClockReport"), from: header.from, to: header.to, askedAt: integer, wallTime: integer }),
+  fc.record({
+    type: of("ClockReport"),
+    from: header.from,
+    to: header.to,
+    askedAt: integer,
+    wallTime: integer,
+  }),
   fc.record({
     type: of("SpaceReport"),
     ...header,

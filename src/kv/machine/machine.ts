@@ -268,8 +268,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     const next = Math.min(this.#deadlines.next, this.#jobs.finished.deadlines.next);
     this.#expiries.wallTime.onCommand(command);
     const wallTime = this.#expiries.wallTime.at(command.time) ?? -1;
-    if (command.time < next && wallTime < this.#expiries.ends.next)
-      return this.#execute(command);
+    if (command.time < next && wallTime < this.#expiries.ends.next) return this.#execute(command);
     return this.#expire(command, wallTime).then(() => this.#execute(command));
   }
 
