@@ -187,6 +187,9 @@ export class StoreModel {
         if (status === "ok" && !isOther) jobs.register(command, holder);
         return { status: isOther ? "refused" : status, previous: undefined };
       }
+      case "attendance":
+        jobs.attend(command, moment);
+        return OK;
       case "leave":
         locks.useNumber(command.lease, command.request);
         jobs.leave(command, moment);

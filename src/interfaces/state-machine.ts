@@ -199,6 +199,8 @@ export const stateMachineMethods: readonly (keyof StateMachine)[] = [
 
 /** The cluster, as its leader sees it. */
 export interface LedCluster {
+  /** The term of this leader. Commands with this term were proposed on this member. */
+  readonly term: number;
   /** Time of the cluster in milliseconds. A command that is proposed now gets this time or a later one. */
   readonly time: number;
   /**

@@ -460,6 +460,7 @@ class LeaderTaskCaller {
   readonly #driver: TaskDriver;
   /** When the function was last called. */
   #calledAt = -Infinity;
+  #calledInTerm = 0;
   /** Whether its last command has no result yet. */
   #isWaiting = false;
   /** If the command has failed, the function returns it again when it is still due. */
@@ -476,12 +477,15 @@ class LeaderTaskCaller {
   /** Calls the function if it is due. A leader has at least one turn per heartbeat interval. */
   onTurn(): void {
     const { raft, members, clocks } = this.#driver;
-    const { leadership, lastApplied, now } = raft.state;
+    const { leadership, lastApplied, now, currentTerm: term } = raft.state;
     const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
-    const isDue = now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
+    const isDue =
+      term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
     if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
     this.#calledAt = now;
+    this.#calledInTerm = term;
     const command = this.#call({
+      term,
       time: clusterTimeNow(raft.state, leadership),
       formatVersion: members.lowestFormatVersion(leadership),
       wallTime: clocks.agreedTime(),

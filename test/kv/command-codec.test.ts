@@ -165,6 +165,12 @@ const EXAMPLES: {
       "00 94 a666696e697368 05029292a6756e646f6e650792a872657475726e656408",
     ],
   ],
+  attendance: [
+    [
+      { type: "attendance", workers: [{ ...worker, awayAfter: 7 }] },
+      "00 92 aa617474656e64616e6365 9193050207",
+    ],
+  ],
   leave: [[{ type: "leave", ...worker }, "00 93 a56c65617665 0502"]],
   redrive: [
     [

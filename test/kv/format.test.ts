@@ -129,7 +129,7 @@ class Builds {
 
 /** Asks the store which version it would raise if all members supported every version. */
 function versionOf({ whileLeading }: KvStore): number {
-  const payload = whileLeading({ time: 0, formatVersion: Infinity });
+  const payload = whileLeading({ term: 1, time: 0, formatVersion: Infinity });
   const plain = payload && decodeSessionCommand(payload);
   const command = plain?.type === "plain" ? decodeCommand(plain.payload, 1) : undefined;
   if (command?.type !== "format") throw new Error("the store returned another command");

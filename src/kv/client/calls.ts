@@ -15,6 +15,7 @@ import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { pause, Scope } from "../../util/scope.ts";
+import { loopOf } from "./event-loop.ts";
 
 /**
  * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
@@ -48,7 +49,23 @@ export interface StoreCalls {
 const MAX_REPEATING_MS = 2000;
 const REPEAT_AFTER_MS = 50;
 
+/** The commands and queries whose results go to no code of the application. All others take turns at the event loop. */
+const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
+  "grant-lease",
+  "renew-lease",
+  "end-lease",
+  "work",
+  "worker",
+  "finish",
+  "leave",
+] as const);
+
 export function storeCalls(calls: Calls): StoreCalls {
+  const loop = loopOf(calls.settings.clock);
+  const deliver = <Value>({ type }: KvCommand | MachineQuery, value: Value) =>
+    INTERNAL.has(type) ? value : loop.admit(value);
+  const acceptFor = (query: MachineQuery) => (index: LogIndex, value: unknown) =>
+    deliver(query, { index, answer: detached(value as never) });
   return {
     get timeline() {
       return calls.timeline;
@@ -56,11 +73,12 @@ export function storeCalls(calls: Calls): StoreCalls {
     get hasAnswered() {
       return calls.hasAnswered;
     },
-    call: (command, options, rules) => orReject(() => propose(calls, command, options, rules)),
+    call: (command, options, rules) =>
+      orReject(() => propose(calls, command, deliver, options, rules)),
     ask: (query, options) =>
-      orReject(() => calls.read(machineQueryFrom(query), answered<never>, options)),
+      orReject(() => calls.read(machineQueryFrom(query), acceptFor(query), options)),
     wait: (query, options, timeline) =>
-      orReject(() => calls.poll(machineQueryFrom(query), answered<never>, options, timeline)),
+      orReject(() => calls.poll(machineQueryFrom(query), acceptFor(query), options, timeline)),
   };
 }
 
@@ -68,6 +86,7 @@ export function storeCalls(calls: Calls): StoreCalls {
 function propose<Result>(
   calls: Calls,
   command: KvCommand,
+  deliver: <Value>(command: KvCommand, value: Value) => Value | Promise<Value>,
   options: CallOptions | undefined,
   rules: Rules | undefined,
 ): Promise<Applied<Result>> {
@@ -83,7 +102,8 @@ function propose<Result>(
   let deadline: number | undefined;
   const accept = (index: LogIndex, value: unknown): Applied<Result> | Promise<Applied<Result>> => {
     const { status } = value as KvResult;
-    if (status !== "invalid-command") return { index, result: detached(value as Result) };
+    if (status !== "invalid-command")
+      return deliver(command, { index, result: detached(value as Result) });
     deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
     if (clock.now() >= deadline) return Promise.reject(refusalError(status));
     return pause(clock, REPEAT_AFTER_MS, options?.signal).then(send);
@@ -91,10 +111,6 @@ function propose<Result>(
   const send = (): Promise<Applied<Result>> =>
     calls.propose(bytes, accept, options, rules, conditions);
   return send();
-}
-
-function answered<Answer>(index: LogIndex, value: unknown): Answered<Answer> {
-  return { index, answer: detached(value as Answer) };
 }
 
 function refersToLease(command: KvCommand): boolean {

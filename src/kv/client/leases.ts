@@ -13,8 +13,9 @@ import type { StoredValue } from "../protocol/values.ts";
 import type { RaftErrorCode } from "../../errors.ts";
 import { callScope } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
+import { loopOf } from "./event-loop.ts";
 import { writeFrom } from "./keys.ts";
-import { Scope } from "../../util/scope.ts";
+import { pause, Scope } from "../../util/scope.ts";
 
 /** A lease that the client renews until it is released. */
 export interface KvLease extends AsyncDisposable {
@@ -155,7 +156,7 @@ export class ClientLeases {
 
   async #close(): Promise<void> {
     this.#closing.abort(rejection("RAFT_STOPPED", "the client was closed"));
-    const leases = [...this.#granted].filter((lease) => !lease.isLost());
+    const leases = [...this.#granted].filter((lease) => lease.mayHold());
     for (const lease of leases) lease.lose("the client was closed");
     await Promise.allSettled(
       leases.map(({ id }) =>
@@ -186,7 +187,7 @@ export class ClientLeases {
         signal,
         timeoutMs: deadline - sentAt,
       });
-      const lease = new ClientLease(this.calls, clock, id, ttlMs, sentAt);
+      const lease = new ClientLease(this, id, ttlMs, sentAt);
       // If the answer is late, the lease may have ended.
       if (lease.isLost() || this.closing.aborted) continue;
       for (const each of this.#granted) if (each.isLost()) this.#granted.delete(each);
@@ -234,7 +235,10 @@ const RENEWED_AFTER: number = 1 / 3;
 /** The rest is for clocks of different speeds, and for the holder to stop. */
 const LOST_AFTER = 0.9;
 
-/** An unused lease is not renewed. After this part of the TTL, the first renewal for a new use could come too late. */
+/**
+ * After this part of the TTL, a renewal could come too late if the process blocks. An unused lease, which is not renewed, gets no new use
+ * then.
+ */
 const REUSED_UNTIL = 0.5;
 
 /** Part of the TTL between a failed renewal and the next one. */
@@ -254,12 +258,16 @@ export interface LeaseUse {
   end(): void;
 }
 
-/** The client's side of a lease: it is renewed while it is in use, and counts as lost if that fails for too long. */
+/**
+ * The client's side of a lease: it is renewed while it is in use, and counts as lost if that fails for too long. The members may still have
+ * it then, because their time stands still without a leader. So the client ends it when its last use has ended.
+ */
 export class ClientLease {
   readonly id: LogIndex;
   readonly requests: RequestNumbers = new RequestNumbers();
   readonly calls: StoreCalls;
   readonly #clock: Clock;
+  readonly #closing: AbortSignal;
   readonly #ttlMs: number;
   /**
    * The timeline in which the lease was granted. In another one, the same id can belong to another client, or the lease can lack locks,
@@ -272,14 +280,22 @@ export class ClientLease {
   /** When the next renewal is due. */
   #renewAt: number;
   #isRenewing = false;
+  /** Whether the client has given up the lease while it was in use, and does not know yet that it has ended. */
+  #isGivenUp = false;
   /** Number of uses. Without any, there are neither renewals nor timers. */
   #uses = 0;
   #timers: readonly Timer[] = [];
 
   /** `grantedAt`: when the request for the lease was sent, in milliseconds of the clock. */
-  constructor(calls: StoreCalls, clock: Clock, id: LogIndex, ttlMs: number, grantedAt: number) {
+  constructor(
+    { calls, settings, closing }: ClientLeases,
+    id: LogIndex,
+    ttlMs: number,
+    grantedAt: number,
+  ) {
     this.calls = calls;
-    this.#clock = clock;
+    this.#clock = settings.clock;
+    this.#closing = closing;
     this.id = id;
     this.#ttlMs = ttlMs;
     this.#timeline = calls.timeline;
@@ -293,8 +309,18 @@ export class ClientLease {
     if (this.#isReplaced)
       this.lose("the cluster that this client has used was replaced or rolled back");
     else if (this.#clock.now() < this.#renewedAt + LOST_AFTER * this.#ttlMs) return false;
-    else this.lose("this process was blocked, or did not reach the cluster for too long");
+    else this.lose("this process was blocked, or did not reach the cluster for too long", true);
     return true;
+  }
+
+  /** Returns whether something may belong to the lease on the members, even if the client has given it up. */
+  mayHold(): boolean {
+    return !this.isLost() || (this.#isGivenUp && !this.#isReplaced);
+  }
+
+  /** Returns whether the lease must be renewed before the process blocks. */
+  isBehind(): boolean {
+    return this.#clock.now() >= this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
   }
 
   /** Returns whether something new can belong to the lease: it is not lost, and there is enough time to renew it. */
@@ -308,8 +334,9 @@ export class ClientLease {
   }
 
   /** Tells all users that the lease is lost. Does nothing if it was lost before. By default, the cluster has ended it. */
-  lose(reason: string = ENDED): void {
-    this.#setTimers([]);
+  lose(reason: string = ENDED, isGivenUp: boolean = false): void {
+    this.#isGivenUp = isGivenUp && this.#uses > 0;
+    this.#rest();
     this.#ending.abort(new RaftError("RAFT_LOST", reason));
   }
 
@@ -325,7 +352,9 @@ export class ClientLease {
       end: () => {
         scope.dispose();
         this.#uses -= 1;
-        if (this.#uses === 0) this.#setTimers([]);
+        if (this.#uses > 0) return;
+        this.#rest();
+        if (this.#isGivenUp) void this.#end();
       },
     };
   }
@@ -356,8 +385,43 @@ export class ClientLease {
     }
   }
 
+  /**
+   * Like `insist`, but continues after the client has given up the lease, for calls that return work to the cluster. Returns `undefined` if
+   * the lease has ended or the client was closed.
+   */
+  async deliver<Value>(call: () => Promise<Value>): Promise<Value | undefined> {
+    const use = this.use();
+    try {
+      while (this.mayHold()) {
+        try {
+          return await call();
+        } catch {
+          if (this.#closing.aborted) break;
+          await pause(this.#clock, RETRY_MS, this.#closing);
+        }
+      }
+      return undefined;
+    } finally {
+      use.end();
+    }
+  }
+
+  /** Ends a lease that was given up. Until then, its locks and keys would remain for up to a TTL after the cluster is back. */
+  async #end(): Promise<void> {
+    // This use never ends, so there is no second call.
+    this.#uses += 1;
+    await this.deliver(() => this.calls.call({ type: "end-lease", lease: this.id }));
+    this.#isGivenUp = false;
+  }
+
+  #rest(): void {
+    this.#setTimers([]);
+    loopOf(this.#clock).leases.delete(this);
+  }
+
   #schedule(): void {
     if (this.#uses === 0 || this.isLost()) return;
+    loopOf(this.#clock).leases.add(this);
     const now = this.#clock.now();
     // Whole milliseconds, because the time could otherwise be too short by a rounding error.
     const remainingMs = Math.ceil(this.#renewedAt + LOST_AFTER * this.#ttlMs - now);

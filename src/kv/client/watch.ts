@@ -19,6 +19,7 @@ import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts"
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
 import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
+import { loopOf } from "./event-loop.ts";
 import { Events } from "./events.ts";
 import { decoded } from "./keys.ts";
 
@@ -136,7 +137,7 @@ export class ChangeReader {
   async state(options: CallOptions): Promise<Step> {
     for (;;) {
       const step = await this.#tryState(options);
-      if (step !== undefined) return step;
+      if (step !== undefined) return loopOf(this.#calls.settings.clock).admit(step);
     }
   }
 
@@ -147,7 +148,7 @@ export class ChangeReader {
   async next(position: Position, wait: boolean, options: CallOptions): Promise<Step> {
     const found = await this.#changes(position, wait, options);
     if (found === undefined) return this.state(options);
-    return found;
+    return loopOf(this.#calls.settings.clock).admit(found);
   }
 
   /** Returns `undefined` if changes were lost in the meantime. */

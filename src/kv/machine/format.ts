@@ -37,7 +37,9 @@ export class Format {
   }
 
   /** Returns the command that raises the version, if all members support the next one. */
-  commandDue({ formatVersion = 0 }: LedCluster): KvCommand<"format"> | undefined {
+  commandDue({
+    formatVersion = 0,
+  }: Pick<LedCluster, "formatVersion">): KvCommand<"format"> | undefined {
     if (formatVersion <= this.version) return undefined;
     return { type: "format", version: this.version + 1 };
   }

@@ -33,6 +33,7 @@ import type { KvOperationResult } from "../protocol/results.ts";
 import { Deadlines } from "./deadlines.ts";
 import { Format } from "./format.ts";
 import { JobAnswers, topicOfDeadLetters } from "./jobs/answers.ts";
+import { Attendance } from "./jobs/attendance.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Schedules } from "./jobs/schedules.ts";
 import { Keys } from "./keys.ts";
@@ -88,6 +89,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   readonly #overdueReads: OverdueReads;
   readonly #jobs: Jobs;
   readonly #jobAnswers: JobAnswers;
+  readonly #attendance: Attendance;
   readonly #schedules: Schedules;
   readonly #handlers: Handlers;
   readonly #clock: Clock;
@@ -118,9 +120,13 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     this.#jobs = new Jobs(
       this.#tables,
       { deadlines: this.#deadlines, leases: this.#leases },
-      (workerKey) => topics.notify(workerKey),
+      (key, worker) => {
+        topics.notify(key);
+        this.#attendance.onWorker(key, worker);
+      },
       (queue) => topics.notify(topicOfDeadLetters(queue)),
     );
+    this.#attendance = new Attendance(this.#jobs.records, topics);
     this.#jobAnswers = new JobAnswers(this.#jobs, this.#leases, topics);
     this.#schedules = new Schedules(this.#tables, this.#jobs);
     this.#handlers = this.#createHandlers();
@@ -145,7 +151,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
    * Returns a command that the leader should propose now, although no client has sent it. If something can expire, there is a command
    * at least once a minute. So if all members restart at once, they continue with almost the same cluster time.
    */
-  commandDue(cluster: LedCluster): KvCommand | undefined {
+  commandDue(cluster: Omit<LedCluster, "term">): KvCommand | undefined {
     this.#known = { time: cluster.time, at: this.#clock.now() };
     const { next } = this.#deadlines;
     const { time, wallTime } = cluster;
@@ -155,6 +161,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
       (wallTime !== undefined && wallTime >= this.#expiries.ends.next);
     return (
       this.#format.commandDue(cluster) ??
+      this.#attendance.commandDue(cluster) ??
       // Before every command, everything expires that is due. A tick is the last choice, because one can be due each time.
       (wallTime === undefined ? undefined : this.#schedules.commandDue(wallTime)) ??
       (isTickDue ? { type: "tick" } : undefined)
@@ -163,6 +170,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
 
   stamper(term: number, origin: number | undefined): Stamper | undefined {
     return this.#expiries.wallTime.stamper(term, origin);
+  }
+
+  /** Must be called before `commandDue`. Only then does this member send jobs to workers. */
+  onLeading(term: number): void {
+    this.#attendance.onLeading(term);
   }
 
   /** Refuses commands that the caller has encoded: `quorate/kv` does not export their format. */
@@ -202,6 +214,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
         return this.#stateOf(query);
       case "changes":
         return this.#watches.query(query);
+      case "worker":
+        return this.#attendance.screen(query, this.#jobAnswers.newsFor(query));
       case "schedules":
         return this.#listSchedules(query);
       default:
@@ -219,6 +233,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
    */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.#keys.onRestoring();
+    this.#attendance.reset();
     await this.#tables.restore(chunks);
     await this.#load();
     this.#watches.onRestored();
@@ -265,6 +280,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
 
   #applyCommand(command: AppliedCommand): KvResult | Promise<KvResult> {
     this.#time = command.time;
+    this.#attendance.onTerm(command.term);
     const next = Math.min(this.#deadlines.next, this.#jobs.finished.deadlines.next);
     this.#expiries.wallTime.onCommand(command);
     const wallTime = this.#expiries.wallTime.at(command.time) ?? -1;

@@ -25,6 +25,9 @@ import { MAX_KEY_LENGTH, textUpTo } from "./values.ts";
 /** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
 export const MAX_CONCURRENCY = 1_000;
 
+/** Maximum number of workers in one `attendance`. */
+export const MAX_ATTENDANCE = 100;
+
 /** Number of dead letters at which a queue stops to start jobs. */
 export const MAX_DEAD_LETTERS = 1_000;
 
@@ -191,6 +194,20 @@ export const jobCommands = {
   /** Removes a worker. Its jobs run elsewhere, and the attempt does not count. A `work` that arrives later is refused. */
   leave: command({
     fields: leaseRequest,
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /**
+   * Says which workers are away, because they do not ask for their jobs. They get no more, and their claims after `awayAfter` are returned
+   * without counting the attempt. A worker without `awayAfter` is back. Only the leader sends it.
+   */
+  attendance: command({
+    fields: {
+      workers: arrayOf(
+        fields({ ...leaseRequest, awayAfter: optional(integer(0)) }),
+        MAX_ATTENDANCE,
+      ),
+    },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),

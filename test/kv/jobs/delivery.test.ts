@@ -388,7 +388,7 @@ test("a worker learns of its next job while its query waits, and that it is lost
   ]);
   const next = store.query({ ...query, after: 1 });
   await store.store.apply({ type: "end-lease", lease: worker.lease });
-  expect(await next).toEqual({ type: "worker", jobs: undefined });
+  expect((await next).jobs).toBeUndefined();
   expect(store.clock.timers).toBeLessThanOrEqual(1);
 });
 

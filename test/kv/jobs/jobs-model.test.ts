@@ -78,6 +78,7 @@ const action = fc.oneof(
     }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("leave"), at }) },
+  { weight: 2, arbitrary: fc.record({ type: of("attendance"), at, awayAfter: option(fc.nat(3)) }) },
   {
     weight: 16,
     arbitrary: fc.record({
@@ -201,6 +202,11 @@ class Run {
         return { type: "transaction", when: [], then: step.operations, else: [] };
       case "work":
         return this.#work(step);
+      case "attendance":
+        return {
+          type: step.type,
+          workers: [{ ...this.#workerAt(step.at), awayAfter: step.awayAfter }],
+        };
       case "leave":
         return { type: "leave", ...this.#workerAt(step.at) };
       case "finish":

@@ -112,6 +112,7 @@ test("store rule 31: the jobs of a worker that is killed run elsewhere after the
 test("store rule 31: a worker whose event loop was blocked does not start a job that it has lost in the meantime", async () => {
   const { clock, members, events } = start();
   const blocked = world.work((job) => job.id);
+  const finishes = finishesOf(blocked.client);
   members.fateOf = (call) => (call === "renew-lease" ? "lost" : "done");
   // The event loop is blocked while a renewal waits for its answer.
   await clock.advance(6_000);
@@ -122,7 +123,9 @@ test("store rule 31: a worker whose event loop was blocked does not start a job 
   blocked.client.clock.resume();
   members.fateOf = () => "done";
   await clock.advance(5_000);
-  expect(events).toEqual(["started a 2", "done a 2 a"]);
+  // The first claim was returned, and the job has started with the next lease.
+  expect(events).toEqual(["started a 1", "done a 1 a"]);
+  expect(finishes.flat().map(({ type }) => type)).toEqual(["returned", "done"]);
 });
 
 test("store rule 31: if the lease is lost, the signal aborts, the result changes nothing, and the worker registers again", async () => {
@@ -144,7 +147,7 @@ test("store rule 31: if the lease is lost, the signal aborts, the result changes
   await clock.advance(5_000);
   expect(events).toEqual([
     "started a 1",
-    "lost a 1 late this process was blocked, or did not reach the cluster for too long",
+    "failed a 1 late this process was blocked, or did not reach the cluster for too long",
     "started a 2",
     "done a 2 again",
   ]);
@@ -309,7 +312,8 @@ test("an attempt that takes longer than the timeoutMs of the queue has failed, a
   const gate = new AbortController();
   world.work((job) => job.attempt > 1 || abortOf(gate.signal), { concurrency: 2 });
   await world.enqueue("a");
-  await clock.advance(5_500);
+  // The retry waits for the handler until graceMs has passed.
+  await clock.advance(14_500);
   expect(events).toEqual(["started a 1"]);
   await clock.advance(1_000);
   const late = "the attempt took longer than 5000 ms, its time limit";

@@ -168,7 +168,11 @@ test("the release of a lease resolves when the lease has ended, or when the clie
   expect(released).toBeGreaterThan(0);
   await lease.release();
   expect(lease.signal.aborted).toBe(false);
+  // The client still ends the lease when the cluster is back.
   await clock.advance(10_000);
+  members.startLeader();
+  await clock.advance(1_100);
+  expect(members.isAlive(lease.id)).toBe(false);
   expect(client.clock.timers).toBe(0);
 });
 

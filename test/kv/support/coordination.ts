@@ -13,11 +13,10 @@ import type { Moment } from "../../../src/kv/machine/moment.ts";
 import { executeForJob } from "../../../src/kv/machine/transactions.ts";
 import { UndoableTables } from "../../../src/kv/machine/undoable-tables.ts";
 import type { KvCommand, KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { ClaimedJob, JobCommand, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { JobCommand } from "../../../src/kv/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
 import { LOST, OK } from "../../../src/kv/protocol/results.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
-import { withoutWait } from "../../support/waits.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
 
@@ -137,13 +136,6 @@ export class Coordination {
     const state = { keys, jobs, tables: this.#tables };
     const handlers = jobs.handlers((operations) => executeForJob(operations, moment, state));
     return handlers[command.type](command as never, moment);
-  }
-
-  /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */
-  async claimed(worker: WorkerId, after: number): Promise<readonly ClaimedJob[] | undefined> {
-    const result = await this.answers.answer({ type: "worker", ...worker, after }, () => 0);
-    const answer = withoutWait(result, { type: "worker", jobs: [] });
-    return answer.type === "worker" ? answer.jobs : undefined;
   }
 
   /** Returns another member that has restored a snapshot of this one. */

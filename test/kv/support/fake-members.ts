@@ -24,6 +24,7 @@ import type { StoredValue } from "../../../src/kv/protocol/values.ts";
 import { onAbort } from "../../../src/util/scope.ts";
 import { Coordination } from "./coordination.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
+import { withoutWait } from "../../support/waits.ts";
 import { ProcessClock } from "./process-clock.ts";
 
 /** The type of a command or a query. */
@@ -224,11 +225,11 @@ export class TestClient implements StoreCalls {
         return answered({ type: "request", state });
       }
       case "worker": {
-        const jobs = await members.poll(
-          () => store.claimed(query, query.after),
-          (found) => found?.length === 0,
+        const news = await members.poll(
+          () => withoutWait(store.answers.newsFor(query), undefined),
+          (found) => found === undefined,
         );
-        return answered({ type: "worker", jobs });
+        return answered(news as MachineAnswer);
       }
       default:
         throw new TypeError(`the fake members do not answer the query ${query.type}`);

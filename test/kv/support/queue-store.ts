@@ -34,6 +34,7 @@ export class QueueStore {
 
   constructor(tables?: Tables) {
     this.store = new TestStore(new KvMachine(tables, { clock: this.clock }));
+    this.store.machine.onLeading(1);
   }
 
   get index(): number {

@@ -27,9 +27,9 @@ export interface KvJob<Data = unknown> {
   /** Number of this attempt, starting at 1. */
   readonly attempt: number;
   /**
-   * Aborts if the attempt ends before the handler. Then the result of the handler has no effect. The reason is a `RaftError`. Its code is
+   * Aborts if the attempt ends before the handler. Then the result of a handler that has read this property has no effect. The reason is a `RaftError`. Its code is
    * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `timeoutMs` of the
-   * queue have passed, and `RAFT_STOPPED` if the worker stops.
+   * queue have passed, `RAFT_ABORTED` if the job was cancelled or deleted, and `RAFT_STOPPED` if the worker stops.
    */
   readonly signal: AbortSignal;
   /**
@@ -59,13 +59,11 @@ export type JobHandler<Data = unknown, Result = unknown> = (
 /** The value that a handler has returned, or the error that it has thrown. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
-/**
- * Time in milliseconds for which an aborted attempt waits for its handler. So a handler that reacts to its signal has usually ended before
- * the job runs elsewhere.
- */
+/** Time in milliseconds for which an aborted attempt waits for its handler if the worker stops. Otherwise, this is the minimum. */
 export const ABORTED_MS = 1000;
 
-const LOST = "the job was deleted, or runs elsewhere because this process was blocked for too long";
+const LOST =
+  "the job was cancelled or deleted, or runs elsewhere because this process was blocked for too long";
 
 /** Calls a handler. Never rejects. */
 export async function outcomeOf(call: () => unknown): Promise<Outcome> {
@@ -95,6 +93,10 @@ export class JobAttempt implements KvJob {
   #hasHandlerEnded = false;
   /** Ends the time of the handler. */
   #timer: Timer | undefined;
+  /** When an aborted attempt stops waiting for its handler, in milliseconds of the clock. */
+  #waitUntil = Infinity;
+  /** Time in milliseconds for which the attempt waits for its handler after a timeout. */
+  #graceMs = 0;
   #stopWaiting: () => void = () => undefined;
 
   /** `save` records progress. It returns false if the claim is lost. */
@@ -177,13 +179,14 @@ export class JobAttempt implements KvJob {
     this.recorded = progress;
   }
 
-  /** Waits for the handler. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
-  async waitFor(handler: Promise<Outcome>): Promise<Outcome | undefined> {
+  /** Starts the handler and waits for it. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
+  async run(start: () => Promise<Outcome>, graceMs: number): Promise<Outcome | undefined> {
+    this.#graceMs = graceMs;
     this.#startTimer();
     const stopped = new Promise<undefined>((resolve) => {
       this.#stopWaiting = () => resolve(undefined);
     });
-    const outcome = await Promise.race([handler, stopped]);
+    const outcome = await Promise.race([start(), stopped]);
     this.#hasHandlerEnded = true;
     this.#timer?.cancel();
     return outcome;
@@ -195,14 +198,17 @@ export class JobAttempt implements KvJob {
     const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
     const late = new RaftError("RAFT_TIMEOUT", text);
     this.#timer?.cancel();
-    this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late));
+    this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late, this.#graceMs));
   }
 
-  /** Aborts the signal of the handler. Has no effect if the handler has ended or was aborted before. */
-  abort(reason: RaftError): void {
-    if (this.#hasHandlerEnded || this.#reason !== undefined) return;
+  /** Aborts the signal of the handler, unless it has ended, and waits for it for up to `graceMs`. Later calls can only shorten this time. */
+  abort(reason: RaftError, graceMs: number = 0): void {
+    const waitMs = Math.max(graceMs, ABORTED_MS);
+    if (this.#hasHandlerEnded || this.#clock.now() + waitMs >= this.#waitUntil) return;
+    this.#waitUntil = this.#clock.now() + waitMs;
     this.#timer?.cancel();
-    this.#timer = this.#clock.setTimer(ABORTED_MS, () => this.#stopWaiting());
+    this.#timer = this.#clock.setTimer(waitMs, () => this.#stopWaiting());
+    if (this.#reason !== undefined) return;
     this.#reason = reason;
     this.#ending?.abort(reason);
   }
@@ -211,8 +217,11 @@ export class JobAttempt implements KvJob {
   endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): JobEnd {
     const { claim } = this.job;
     const reason = this.#reason;
-    if (reason !== undefined || outcome === undefined) {
-      if (reason?.code !== "RAFT_TIMEOUT") return { claim, type: "returned" };
+    // A handler that has never looked at its signal has done all of its work. The members decide whether its result still counts.
+    const isComplete = reason?.code === "RAFT_LOST" && this.#ending === undefined;
+    if ((reason !== undefined && !isComplete) || outcome === undefined) {
+      if (reason?.code !== "RAFT_TIMEOUT" && reason?.code !== "RAFT_LOST")
+        return { claim, type: "returned" };
       return { claim, type: "failed", reason: reason.message };
     }
     if (this.#end !== undefined) return this.#end;

@@ -19,6 +19,7 @@ import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
 import { changeOf, MAX_CONCURRENCY, rateRules, settingsRules } from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
+import { loopOf } from "../event-loop.ts";
 import { Events } from "../events.ts";
 import { refusalError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
@@ -89,7 +90,10 @@ export type RescheduleOptions = CallOptions &
 export interface WorkOptions {
   /** Maximum number of jobs that this worker runs at the same time, from 1 to 1,000. Default 10. */
   readonly concurrency?: number | undefined;
-  /** Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. */
+  /**
+   * Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. A job that has timed out or was
+   * cancelled waits as long for its handler to end, but at least a second.
+   */
   readonly graceMs?: number | undefined;
   /** Stops the worker. */
   readonly signal?: AbortSignal | undefined;
@@ -420,6 +424,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
       }
       [after, timeline] = [list.position, this.#calls.timeline];
       for (const letter of list.letters) {
+        await loopOf(this.#leases.settings.clock).admit(undefined);
         if (signal.aborted) return undefined;
         yield deadLetterFrom(letter) as KvDeadLetter<Data>;
       }

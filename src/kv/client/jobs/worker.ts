@@ -1,9 +1,10 @@
 /**
  * Runs the jobs of a queue. A worker registers with the lease of its client, and the members assign jobs to it. If the lease is lost, the
- * worker aborts its handlers and registers again.
+ * worker aborts its handlers and registers again. The old registration still returns its results and its jobs, because the members may
+ * have the lease for longer.
  *
- * A handler can still run although its attempt has ended, because it does not react to its signal. Until it has ended, the worker asks for
- * fewer jobs. So the number of running handlers does not exceed the concurrency, unless a running job is deleted.
+ * A handler can still run although its attempt has ended or is lost, because it does not react to its signal. Until it has ended, the
+ * worker asks for fewer jobs. So the number of running handlers does not exceed the concurrency.
  */
 
 import { isRaftError, RaftError, rejection } from "../../../errors.ts";
@@ -12,6 +13,7 @@ import type { Clock } from "../../../interfaces/clock.ts";
 import { anything, format } from "../../../util/check-options.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
+import { loopOf } from "../event-loop.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import { CollectedWrites } from "../transactions.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
@@ -25,7 +27,7 @@ export interface WorkerSettings {
   readonly handler: JobHandler;
   /** Maximum number of handlers that run at the same time. */
   readonly concurrency: number;
-  /** Time in milliseconds for which handlers can continue when the worker stops. */
+  /** Time in milliseconds for which handlers can continue when the worker stops, or after their attempts were aborted. */
   readonly graceMs: number;
   /** Chooses the ids of new jobs. */
   readonly ids: JobIds;
@@ -57,8 +59,8 @@ interface PendingEnd {
 export class Worker {
   readonly leases: ClientLeases;
   readonly settings: WorkerSettings;
-  /** Number of handlers that are still running although their attempts have ended. */
-  #abandoned = 0;
+  /** The handlers that are still running although their attempts have ended or are lost. */
+  readonly #abandoned = new Set<Promise<unknown>>();
   #registration: Registration | undefined;
 
   constructor(leases: ClientLeases, settings: WorkerSettings) {
@@ -68,7 +70,7 @@ export class Worker {
 
   /** Number of jobs that the worker can have. */
   get places(): number {
-    return this.settings.concurrency - this.#abandoned;
+    return this.settings.concurrency - this.#abandoned.size;
   }
 
   /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client. */
@@ -95,9 +97,9 @@ export class Worker {
 
   /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
   async abandon(handler: Promise<unknown>): Promise<void> {
-    this.#abandoned += 1;
+    this.#abandoned.add(handler);
     void handler.then(() => {
-      this.#abandoned -= 1;
+      this.#abandoned.delete(handler);
       void this.#registration?.announce();
     });
     await this.#registration?.announce();
@@ -112,8 +114,13 @@ class Registration {
   readonly #use: LeaseUse;
   readonly #id: WorkerId;
   /** Ends when the client has lost the jobs of this worker. */
+  readonly #lost: Scope;
+  /** Ends when the worker has left, or the client is closed. */
   readonly #over: Scope;
-  readonly #attempts = new Set<JobAttempt>();
+  /** The attempts that have started and not ended, each with its handler. */
+  readonly #attempts = new Map<JobAttempt, Promise<unknown> | undefined>();
+  /** The claims whose jobs were cancelled or deleted. */
+  #aborted: ReadonlySet<number> = new Set();
   /** Whether no further attempts start. */
   #isStopping = false;
   /** Aborts when no further attempts start and all have ended. */
@@ -131,17 +138,20 @@ class Registration {
     this.#lease = lease;
     this.#use = lease.use();
     this.#id = { lease: lease.id, request: lease.requests.open() };
+    this.#lost = new Scope(this.#clock);
     this.#over = new Scope(this.#clock);
     this.#reports = new Reports(this.#clock, (reports) =>
       this.#call({ type: "report", ...this.#id, reports }, this.#over.signal),
     );
     onAbort(this.#over.signal, () => this.#onOver());
-    this.#over.endWith(this.#use.scope.signal).endWith(worker.leases.closing);
+    onAbort(this.#lost.signal, () => this.#onLost());
+    this.#over.endWith(worker.leases.closing);
+    this.#lost.endWith(this.#use.scope.signal).endWith(this.#over.signal);
   }
 
   /** Resolves when the worker has stopped or is lost. Rejects if it cannot be registered. */
   async run(stopping: AbortSignal): Promise<void> {
-    const limit = new Scope(this.#clock, stopping, this.#over.signal);
+    const limit = new Scope(this.#clock, stopping, this.#lost.signal);
     /** Whether the members may have the worker, now or later. */
     let mayExist = true;
     try {
@@ -155,14 +165,11 @@ class Registration {
       await this.#stop();
     } catch (error) {
       // The registration was aborted, but the reason is that the worker was lost.
-      throw this.#over.hasEnded ? this.#over.signal.reason : error;
+      throw this.#lost.hasEnded ? this.#lost.signal.reason : error;
     } finally {
-      if (mayExist && !this.#over.hasEnded) await this.#leave();
-      else this.#lease.requests.close(this.#id.request);
-      this.#over.end(rejection("RAFT_STOPPED", "the worker has stopped"));
-      this.#over.dispose();
       limit.dispose();
-      this.#use.end();
+      void this.#leave(mayExist);
+      await pause(this.#clock, ANSWER_MS, this.#lost.signal);
     }
   }
 
@@ -171,7 +178,7 @@ class Registration {
     this.#announced = this.#announced.then(async () => {
       const places = this.#isStopping ? 0 : this.#worker.places;
       if (places === this.#known || this.#over.hasEnded) return;
-      await this.#lease.insist((signal) => this.#work(places, signal));
+      await this.#lease.deliver(() => this.#work(places));
       this.#known = places;
     });
     return this.#announced;
@@ -183,13 +190,13 @@ class Registration {
    */
   async #call<Command extends KvCommand>(
     command: Command,
-    signal: AbortSignal,
+    signal?: AbortSignal,
   ): Promise<ResultOf<Command["type"]>> {
     return (await this.#lease.calls.call(command, { signal, timeoutMs: Infinity }, UNLIMITED))
       .result;
   }
 
-  #work(concurrency: number, signal: AbortSignal): Promise<ResultOf<"work">> {
+  #work(concurrency: number, signal?: AbortSignal): Promise<ResultOf<"work">> {
     const { queue } = this.#worker.settings;
     return this.#call({ type: "work", ...this.#id, queue, concurrency }, signal);
   }
@@ -208,21 +215,21 @@ class Registration {
   async #receive(): Promise<void> {
     const { signal } = this.#over;
     const { calls } = this.#lease;
-    let last = 0;
-    while (!signal.aborted) {
+    let [last, aborts] = [0, 0];
+    while (!signal.aborted && this.#lease.mayHold()) {
       try {
-        const query = { type: "worker", ...this.#id, after: last } as const;
-        const { jobs } = (await calls.wait(query, { signal }, calls.timeline)).answer;
-        if (jobs === undefined)
-          return this.#over.end(
+        const query = { type: "worker", ...this.#id, after: last, aborts } as const;
+        const { answer } = await calls.wait(query, { signal }, calls.timeline);
+        if (answer.jobs === undefined)
+          return this.#lost.end(
             new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
           );
-        for (const job of jobs) {
-          // If the event loop was blocked, the lease can be lost although no signal has aborted yet.
-          if (job.claim <= last || this.#lease.isLost()) continue;
+        if ((answer.aborts ?? 0) > aborts) this.#abortWithdrawn(answer.aborted);
+        aborts = Math.max(aborts, answer.aborts ?? 0);
+        for (const job of answer.jobs) {
+          if (job.claim <= last) continue;
           last = job.claim;
-          if (this.#isStopping) void this.#giveBack(job);
-          else void this.#run(job);
+          void this.#start(job);
         }
       } catch {
         await pause(this.#clock, RETRY_MS, signal);
@@ -230,27 +237,44 @@ class Registration {
     }
   }
 
-  /** Returns a job that was assigned before the members knew that the worker stops. */
-  async #giveBack({ claim }: ClaimedJob): Promise<void> {
+  #abortWithdrawn(claims: readonly number[] = []): void {
+    this.#aborted = new Set(claims);
+    const reason = new RaftError("RAFT_ABORTED", "the job was cancelled or deleted");
+    for (const attempt of this.#attempts.keys())
+      if (this.#aborted.has(attempt.job.claim))
+        attempt.abort(reason, this.#worker.settings.graceMs);
+  }
+
+  /** Runs a job when the event loop has time for it. Returns the job instead if it must not start any more. */
+  async #start(job: ClaimedJob): Promise<void> {
+    const { claim } = job;
+    await loopOf(this.#clock).admit(undefined);
+    // If the event loop was blocked, the lease can be lost although no signal has aborted yet.
+    if (!this.#lease.isLost() && !this.#isStopping && !this.#aborted.has(claim))
+      return this.#run(job);
+    // Otherwise a worker that stops would get the job again.
     await this.announce();
     await this.#finish({ claim, type: "returned" });
   }
 
   /** Runs a job once. */
   async #run(job: ClaimedJob): Promise<void> {
-    const { queue, handler, ids } = this.#worker.settings;
+    const { queue, handler, ids, graceMs } = this.#worker.settings;
     const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
       this.#record(job, progress, step),
     );
     attempt.onReport = (claim, report) => this.#reports.add(claim, report);
-    this.#attempts.add(attempt);
+    this.#attempts.set(attempt, undefined);
     const about = { queue, id: job.id, attempt: job.attempt };
     reportJob({ ...about, type: "started" });
     const tx = new CollectedWrites(ids);
-    const handling = outcomeOf(() => handler(attempt, tx));
-    const outcome = await attempt.waitFor(handling);
+    const outcome = await attempt.run(() => {
+      const handling = outcomeOf(() => handler(attempt, tx));
+      this.#attempts.set(attempt, handling);
+      return handling;
+    }, graceMs);
     tx.end();
-    if (outcome === undefined) await this.#worker.abandon(handling);
+    if (outcome === undefined) await this.#abandon(attempt);
     const end = attempt.endAfter(outcome, tx.operations);
     const news = attempt.newsAfter(end, await this.#finish(end));
     reportJob({ ...about, ...news, ...outcome });
@@ -258,13 +282,19 @@ class Registration {
     this.#noteIdle();
   }
 
+  async #abandon(attempt: JobAttempt): Promise<void> {
+    const handling = this.#attempts.get(attempt);
+    this.#attempts.set(attempt, undefined);
+    if (handling !== undefined) await this.#worker.abandon(handling);
+  }
+
   async #record({ claim }: ClaimedJob, progress: string, step?: string): Promise<boolean> {
     const command = { type: "record", ...this.#id, claim, progress, step } as const;
-    const result = await this.#lease.insist((signal) => this.#call(command, signal));
+    const result = await this.#lease.deliver(() => this.#call(command));
     return result?.status === "ok";
   }
 
-  /** Ends a job. Resolves with "lost" if that has no effect or the worker is lost. */
+  /** Ends a job. Resolves with "lost" if that has no effect or the lease has ended. */
   #finish(end: JobEnd): Promise<EndResult> {
     return new Promise((resolve) => {
       if (this.#ends.length === 0) this.#clock.defer(() => void this.#send(this.#ends.splice(0)));
@@ -273,11 +303,12 @@ class Registration {
   }
 
   async #send(ends: readonly PendingEnd[]): Promise<void> {
+    if (ends.length === 0) return;
     this.#reports.flush();
-    const answer = await this.#lease.insist(async (signal) => {
+    const answer = await this.#lease.deliver(async () => {
       try {
         const all = ends.map(({ end }) => end);
-        return (await this.#call({ type: "finish", ...this.#id, ends: all }, signal)).ends;
+        return (await this.#call({ type: "finish", ...this.#id, ends: all })).ends;
       } catch (error) {
         // It would be refused again and again.
         if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
@@ -304,34 +335,56 @@ class Registration {
 
   /** Lets the handlers continue for a while, then aborts them. Resolves when all attempts have ended, or after a while. */
   async #stop(): Promise<void> {
+    if (this.#lost.hasEnded) return pause(this.#clock, ABORTED_MS, this.#idle.signal);
+    this.#startNoMore();
+    await pause(this.#clock, this.#worker.settings.graceMs, this.#idle.signal);
+    const reason = new RaftError("RAFT_STOPPED", "the worker has stopped");
+    for (const attempt of this.#attempts.keys()) attempt.abort(reason);
+    await pause(this.#clock, ABORTED_MS + ANSWER_MS, this.#idle.signal);
+  }
+
+  #startNoMore(): void {
     this.#isStopping = true;
     this.#noteIdle();
     if (!this.#idle.signal.aborted) void this.announce();
-    await pause(this.#clock, this.#worker.settings.graceMs, this.#idle.signal);
-    const reason = new RaftError("RAFT_STOPPED", "the worker has stopped");
-    for (const attempt of this.#attempts) attempt.abort(reason);
-    await pause(this.#clock, ABORTED_MS + ANSWER_MS, this.#idle.signal);
   }
 
   #noteIdle(): void {
     if (this.#isStopping && this.#attempts.size === 0) this.#idle.abort();
   }
 
-  /** Resolves when the members have returned the jobs of this worker to the queue, or after a while. */
-  async #leave(): Promise<void> {
-    const left = new AbortController();
-    void this.#lease
-      .insist(() => this.#lease.calls.call({ type: "leave", ...this.#id }))
-      .then(() => {
-        this.#lease.requests.close(this.#id.request);
-        left.abort();
-      });
-    await pause(this.#clock, ANSWER_MS, left.signal);
+  /** Returns the remaining jobs to the queue. Waits for all attempts before, because their results would not count afterwards. */
+  async #leave(mayExist: boolean): Promise<void> {
+    this.#startNoMore();
+    const { signal } = this.#idle;
+    if (!signal.aborted) await new Promise<void>((resolve) => onAbort(signal, resolve));
+    if (mayExist && !this.#over.hasEnded) await this.#sendLeave();
+    this.#lease.requests.close(this.#id.request);
+    this.#over.end(rejection("RAFT_STOPPED", "the worker has stopped"));
+    this.#over.dispose();
+    this.#lost.dispose();
+    this.#use.end();
+  }
+
+  #sendLeave(): Promise<unknown> {
+    return this.#lease.deliver(() => this.#lease.calls.call({ type: "leave", ...this.#id }));
+  }
+
+  #onLost(): void {
+    this.#startNoMore();
+    for (const attempt of this.#attempts.keys()) {
+      attempt.abort(this.#lost.signal.reason as RaftError, this.#worker.settings.graceMs);
+      // The next registration must not use the place of this handler.
+      void this.#abandon(attempt);
+    }
   }
 
   #onOver(): void {
-    // The client ends its lease next. Without this call, the attempts would then count as failed.
-    if (this.#worker.leases.closing.aborted) void this.#leave();
-    for (const attempt of this.#attempts) attempt.abort(this.#over.signal.reason as RaftError);
+    const { closing } = this.#worker.leases;
+    if (!closing.aborted) return;
+    // The client ends its lease next. Without these calls, results would be lost, and the attempts would count as failed.
+    void this.#send(this.#ends.splice(0));
+    void this.#sendLeave();
+    for (const attempt of this.#attempts.keys()) attempt.abort(closing.reason as RaftError);
   }
 }

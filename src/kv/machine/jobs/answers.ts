@@ -32,13 +32,8 @@ export class JobAnswers {
     timeOf: () => number,
   ): AnswerOfJobs | Wait | Promise<AnswerOfJobs> {
     switch (query.type) {
-      case "worker": {
-        const jobs = this.#claimedNow(query);
-        const { aborted = [], aborts = 0 } = this.#records.workers.get(keyOfWorker(query)) ?? {};
-        return jobs?.length === 0 && aborts <= (query.aborts ?? aborts)
-          ? this.#topics.wait(keyOfWorker(query))
-          : { type: "worker", jobs, aborted, aborts };
-      }
+      case "worker":
+        return this.newsFor(query);
       case "dead-letters": {
         const deaths = this.#records.queues.get(query.queue)?.deaths ?? 0;
         if (query.wait && deaths <= query.after)
@@ -58,6 +53,15 @@ export class JobAnswers {
         return found instanceof Wait ? found : { type: "job", ...found, time: timeOf() };
       }
     }
+  }
+
+  /** Returns the news for a worker, or waits for some. */
+  newsFor(query: QueryForJobs<"worker">): AnswerOfJobs | Wait {
+    const jobs = this.#claimedNow(query);
+    const { aborted = [], aborts = 0 } = this.#records.workers.get(keyOfWorker(query)) ?? {};
+    return jobs?.length === 0 && aborts <= (query.aborts ?? aborts)
+      ? this.#topics.wait(keyOfWorker(query))
+      : { type: "worker", jobs, aborted, aborts };
   }
 
   /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */

@@ -27,7 +27,7 @@ import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
 import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
 import { changeSettings, limitsFor } from "./settings.ts";
 import { Workers } from "./workers.ts";
-import type { ReleasedJob } from "./workers.ts";
+import type { OnChange, ReleasedJob } from "./workers.ts";
 
 /** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
 export const MAX_WAITING = 100_000;
@@ -69,11 +69,11 @@ export class Jobs {
   /** Names of the queues in which a job may be able to start. Always empty between two commands. */
   readonly #touched = new Set<string>();
 
-  /** `onChange` is called with the key of each worker that gets a job or is removed and of each job that ends, and `onDeath` for each new dead letter. */
+  /** `onChange` is called with the key of each worker that changes and of each job that ends, and `onDeath` for each new dead letter. */
   constructor(
     tables: UndoableTables,
     { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
-    onChange: (key: string) => void,
+    onChange: OnChange,
     onDeath: (queue: string) => void,
   ) {
     this.records = new JobRecords(tables);
@@ -126,6 +126,12 @@ export class Jobs {
       leave: (command, moment) => {
         this.#leases.useNumber(command.lease, command.request);
         for (const released of this.#workers.remove(command)) this.#return(released, moment);
+        return OK;
+      },
+      attendance: ({ workers }, moment) => {
+        for (const { awayAfter, ...id } of workers)
+          for (const released of this.#workers.attend(id, awayAfter, this.#touched))
+            this.#return(released, moment);
         return OK;
       },
       redrive: (command, moment) => this.#redrive(command, moment),

@@ -114,6 +114,8 @@ export interface Worker {
   aborted: readonly number[];
   /** Number of such claims so far. */
   aborts: number;
+  /** Whether the leader has found that the worker does not ask for its jobs. It gets none then. */
+  isAway: boolean;
 }
 
 export function keyOfJob(queue: string, id: string): string {

@@ -25,15 +25,17 @@ interface Context {
   readonly leases: Leases;
 }
 
+/** Called before a worker gets a job, and when it must abort one, goes away or is back. Without `worker`, it was removed. */
+export type OnChange = (key: string, worker?: Readonly<Worker>) => void;
+
 const REFUSALS = { lost: LOST, used: REFUSED, full: OVERLOADED } as const;
 
 export class Workers {
   readonly #records: JobRecords;
   readonly #context: Context;
-  readonly #onChange: (workerKey: string) => void;
+  readonly #onChange: OnChange;
 
-  /** `onChange` is called for each worker that gets a job or is removed. */
-  constructor(context: Context, onChange: (workerKey: string) => void) {
+  constructor(context: Context, onChange: OnChange) {
     this.#records = context.records;
     this.#context = context;
     this.#onChange = onChange;
@@ -50,9 +52,9 @@ export class Workers {
       const attached = leases.attachNew(lease, request, reference);
       if (attached !== "ok") return REFUSALS[attached];
       const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
-      this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0 });
+      this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0, isAway: false });
     } else if (known.queue !== queue) return REFUSED;
-    this.#setConcurrency(workerKey, concurrency);
+    this.#onChange(workerKey, this.#change(workerKey, { concurrency }));
     return OK;
   }
 
@@ -61,12 +63,28 @@ export class Workers {
     const workerKey = keyOfWorker(id);
     const worker = this.#records.workers.open(workerKey);
     if (worker === undefined) return [];
-    this.#setConcurrency(workerKey, 0);
+    this.#change(workerKey, { concurrency: 0 });
     const released = worker.jobs.slice().map((jobKey) => this.release(workerKey, jobKey));
     this.#records.workers.delete(workerKey);
     this.#context.leases.detach(id.lease, "worker", String(id.request));
     this.#onChange(workerKey);
     return released;
+  }
+
+  /** Notes that a worker is back, or that it is away. Then returns the jobs of its claims after `awayAfter`. */
+  attend(
+    id: WorkerId,
+    awayAfter: number | undefined,
+    touched: Set<string>,
+  ): readonly ReleasedJob[] {
+    const workerKey = keyOfWorker(id);
+    if (this.#records.workers.get(workerKey) === undefined) return [];
+    const worker = this.#change(workerKey, { isAway: awayAfter !== undefined });
+    touched.add(worker.queue);
+    this.#onChange(workerKey, worker);
+    return worker.jobs
+      .filter((_, at) => (worker.running[at] ?? 0) > (awayAfter ?? Infinity))
+      .map((jobKey) => this.release(workerKey, jobKey));
   }
 
   /** Returns the key of the job that a worker has claimed, or `undefined` if it does not have this claim any more. */
@@ -80,7 +98,7 @@ export class Workers {
     const worker = this.#records.workers.linked(workerKey);
     worker.aborted = [...worker.aborted, worker.running[worker.jobs.indexOf(jobKey)] ?? 0];
     worker.aborts += 1;
-    this.#onChange(workerKey);
+    this.#onChange(workerKey, worker);
   }
 
   /** Ends the claim of a worker on a job. */
@@ -111,6 +129,7 @@ export class Workers {
     const workerKey = queue.free.shift();
     if (jobKey === undefined || workerKey === undefined) return;
     const worker = this.#records.workers.linked(workerKey);
+    this.#onChange(workerKey, worker);
     worker.claims += 1;
     worker.running.push(worker.claims);
     worker.jobs.push(jobKey);
@@ -122,7 +141,6 @@ export class Workers {
     job.worker = workerKey;
     queue.running += 1;
     onStart(queue, time);
-    this.#onChange(workerKey);
   }
 
   /** Makes sure that the queue is looked at again at a cluster time, unless this depends on more than time. */
@@ -132,17 +150,18 @@ export class Workers {
     this.#context.deadlines.set({ time, kind: "queue", id: queue.name });
   }
 
-  #setConcurrency(workerKey: string, concurrency: number): void {
+  #change(workerKey: string, change: Partial<Pick<Worker, "concurrency" | "isAway">>): Worker {
     const worker = this.#records.workers.linked(workerKey);
     const queue = this.#records.queues.linked(worker.queue);
     const hadPlace = hasPlace(worker);
-    worker.concurrency = concurrency;
-    if (hasPlace(worker) === hadPlace) return;
+    Object.assign(worker, change);
+    if (hasPlace(worker) === hadPlace) return worker;
     if (hadPlace) queue.free.splice(queue.free.indexOf(workerKey), 1);
     else queue.free.push(workerKey);
+    return worker;
   }
 }
 
-function hasPlace({ jobs, concurrency }: Worker): boolean {
-  return jobs.length < concurrency;
+function hasPlace({ jobs, concurrency, isAway }: Worker): boolean {
+  return !isAway && jobs.length < concurrency;
 }
