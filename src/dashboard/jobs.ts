@@ -1,9 +1,9 @@
-/** Reads the jobs of a queue for the page. `quorate jobs show` prints the same fields. */
+/** Reads and changes the jobs of a queue for the page. `quorate jobs show` prints the same fields. */
 
 import { systemClock } from "../index.ts";
 import { valueToJson } from "../kv/index.ts";
-import type { KvClient, KvJobInfo, KvValue } from "../kv/index.ts";
-import type { JobLine, ShownJob } from "./state.ts";
+import type { JobState, KvClient, KvJobInfo, KvValue } from "../kv/index.ts";
+import type { JobAction, JobLine, ShownJob } from "./state.ts";
 
 /** Maximum number of jobs that are read to find those that run. */
 const MAX_READ = 1000;
@@ -13,6 +13,13 @@ const MAX_JOBS = 50;
 
 /** Maximum number of finished jobs that it shows. */
 const MAX_FINISHED = 10;
+
+const ACTIONS: Partial<Record<JobState, readonly JobAction[]>> = {
+  waiting: ["cancel"],
+  delayed: ["retry", "cancel"],
+  running: ["cancel"],
+  dead: ["retry"],
+};
 
 /** Returns the oldest dead letters, the running and waiting jobs, the delayed ones in the order in which they become due, and the latest finished ones. */
 export async function readJobs(client: KvClient, name: string): Promise<readonly JobLine[]> {
@@ -38,7 +45,24 @@ export async function readJob(
   id: string,
 ): Promise<ShownJob | undefined> {
   const job = await client.queue(queue).get(id);
-  return job && { fields: fieldsOfJob(job), actions: [] };
+  return job && { fields: fieldsOfJob(job), actions: ACTIONS[job.state] ?? [] };
+}
+
+/** Cancels a job, or runs a dead letter or a delayed job now. Returns the reason why nothing was changed, or `undefined`. */
+export async function changeJob(
+  client: KvClient,
+  name: string,
+  id: string,
+  action: JobAction,
+): Promise<string | undefined> {
+  const queue = client.queue(name);
+  let isChanged: boolean;
+  if (action === "cancel") isChanged = await queue.cancel(id);
+  else if ((await queue.get(id))?.state === "dead") isChanged = (await queue.redrive({ id })) > 0;
+  else isChanged = await queue.reschedule(id, { delayMs: 0 });
+  return isChanged
+    ? undefined
+    : "Nothing was changed: the job has moved on, or a newer job had its id.";
 }
 
 /** Returns the name and the text of each field that a job has. */
@@ -51,6 +75,7 @@ export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
     Error: job.error,
     Attempts: String(job.attempts),
     Key: job.key,
+    Group: job.group,
     Priority: job.priority === "normal" ? undefined : job.priority,
     Process: processOf(job),
     Added: job.addedAt?.toJSON(),

@@ -3,7 +3,7 @@
 import { isRaftError, messageOf } from "../errors.ts";
 import { valueFromJson, valueToJson } from "../kv/index.ts";
 import type { Expectation, KvClient, KvValue } from "../kv/index.ts";
-import { readJob, readJobs } from "./jobs.ts";
+import { changeJob, readJob, readJobs } from "./jobs.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
 import type { KeyChange, KeyPage, Playground, ShownKey } from "./state.ts";
 
@@ -51,6 +51,14 @@ export function answerPost(
     const change = keyChangeFrom(body);
     if (change === undefined) return refuse(400, "Expected the change of a key.");
     return answer(async () => ({ problem: await changeKey(client, change) }));
+  }
+  if (path === "job") {
+    if (!allowsChanges) return refuse(403, "This page is read-only.");
+    const { queue, id, action } = fieldsOf(body);
+    const isAction = action === "retry" || action === "cancel";
+    if (typeof queue !== "string" || typeof id !== "string" || !isAction)
+      return refuse(400, "Expected a queue, an id, and the action retry or cancel.");
+    return answer(async () => ({ problem: await changeJob(client, queue, id, action) }));
   }
   if (path === "member" && playground !== undefined) {
     const { id, action } = fieldsOf(body);

@@ -26,7 +26,7 @@ export interface DashboardOptions {
   readonly endpoints: readonly string[];
   /** For a cluster with TLS. */
   readonly tls?: TlsOptions | undefined;
-  /** Whether the page may change keys. */
+  /** Whether the page may change keys and jobs. */
   readonly allowsChanges: boolean;
   /** The port of the page, or 0 for a free one. */
   readonly port: number;

@@ -147,7 +147,7 @@ export interface DashboardState {
   readonly now: number;
   /** Time that the timeline covers. */
   readonly timelineMs: number;
-  /** Whether the page may change keys. */
+  /** Whether the page may change keys and jobs. */
   readonly allowsChanges: boolean;
   /** The state machine of the cluster, or `undefined` if no member has answered yet. Only the store has keys, locks and queues. */
   readonly stateMachine: { readonly name: string; readonly isStore: boolean } | undefined;

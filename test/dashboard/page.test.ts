@@ -6,6 +6,7 @@ import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { withClients } from "../../src/client/index.ts";
 import { jsonState, memoryStorage, RaftNode } from "../../src/index.ts";
+import { KvClient, kvStore } from "../../src/kv/index.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 import {
   endpointsFrom,
@@ -120,6 +121,49 @@ test("the page shows the members of any state machine, and leaves out what only 
   expect(await page.locator("#details h2:visible").allInnerTexts()).toEqual(["Events"]);
 });
 
+test("the page shows a job with its data, progress, error and result, and retries or cancels it", async ({
+  skip,
+}) => {
+  skip(CHROMIUM === undefined, WHY_NOT);
+  const address = `127.0.0.1:${await freePorts()}`;
+  const member = { id: "n1", members: [{ id: "n1", address }], storage: memoryStorage() };
+  await using node = await RaftNode.start({
+    ...member,
+    transport: new TcpTransport(),
+    ...kvStore(),
+  });
+  await node.waitForLeader();
+  await using client = KvClient.connect([address]);
+  const queue = client.queue("mail");
+  let calls = 0;
+  void queue.work((job) => {
+    job.progress({ sent: calls });
+    return (calls += 1) === 1 ? job.deadLetter(HTML) : { receipt: 42 };
+  });
+  await queue.enqueue({ order: 7 }, { id: "order-7" });
+  await queue.enqueue({ order: 8 }, { id: "order-8", delayMs: 3_600_000 });
+  const link = await linkOf(new Program("dashboard", "--allow-changes", "--endpoints", address));
+  const browser = await chromium.launch(CHROMIUM_OPTIONS);
+  onTestFinished(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(PATIENCE_MS);
+  await page.goto(link);
+  const shows = (text: string) =>
+    page.locator("#job dd").getByText(text, { exact: true }).waitFor();
+
+  await page.locator("#queues summary").click();
+  await page.getByRole("button", { name: "order-7" }).click();
+  for (const text of ["dead", '{"order":7}', '{"sent":0}', HTML]) await shows(text);
+  await page.getByRole("button", { name: "Run now" }).click();
+  await shows('{"receipt":42}');
+  await page.getByRole("button", { name: "Close" }).click();
+
+  await page.getByRole("button", { name: "order-8" }).click();
+  await page.getByRole("button", { name: "Cancel job" }).click();
+  await shows("cancelled");
+  await expect(queue.result("order-8")).rejects.toThrow("was cancelled");
+});
+
 /** Sends a request to the page. Resolves with the answer, whose body is discarded. */
 function ask(url: string, options: RequestOptions = {}, body = ""): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
@@ -155,6 +199,8 @@ test("the page answers only requests of this machine with the token, the right h
 
   const change = JSON.stringify({ key: "k", value: { type: "text", text: "v" } });
   expect((await ask(`${link}key`, { method: "POST" }, change)).statusCode).toBe(403);
+  const cancel = JSON.stringify({ queue: "q", id: "a", action: "cancel" });
+  expect((await ask(`${link}job`, { method: "POST" }, cancel)).statusCode).toBe(403);
   const kill = JSON.stringify({ id: "n1", action: "kill" });
   expect((await ask(`${link}member`, { method: "POST" }, kill)).statusCode).toBe(404);
   program.signal("SIGINT");

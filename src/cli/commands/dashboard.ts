@@ -12,7 +12,7 @@ export function dashboard(command: Command): void {
       `Prints a link to a page that shows a running cluster: its members and their last minutes, its load, keys, locks and
 queues. Only this machine can open the page, and only with this link. Ctrl-C ends it.`,
     )
-    .option("--allow-changes", "allow the page to change keys")
+    .option("--allow-changes", "allow the page to change keys, and to retry or cancel jobs")
     .addOption(
       integerOption("--port <PORT>", "port of the page (default: a free one)", {
         min: 1,

@@ -444,6 +444,7 @@ export interface JobStatus {
   /** The reason of the last failure. */
   readonly error?: string | undefined;
   readonly isSuperseded?: boolean | undefined;
+  readonly group: string | undefined;
 }
 
 /** A part of the jobs of a queue. It can have fewer jobs than its limit, or none, although more follow. */

@@ -17,6 +17,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly state: JobState;
   readonly data: Data;
   readonly key: string | undefined;
+  readonly group: string | undefined;
   readonly priority: JobPriority;
   /** Number of attempts so far, including one that is running. */
   readonly attempts: number;
@@ -128,6 +129,7 @@ export class JobLookups {
       state,
       data: dataIn(job.data),
       key,
+      group: job.group,
       priority,
       attempts: attempt,
       progress: job.report === undefined ? undefined : dataIn(job.report),

@@ -104,6 +104,7 @@ export class FinishedJobs {
       state,
       data,
       key,
+      group: job.group,
       priority: job.priority,
       attempt: job.attempt,
       report,

@@ -111,14 +111,26 @@ export class JobLookups {
     const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
     const { host, process, epoch } = lease ?? {};
     const times = { time, at, addedAt: job.addedAt, epoch };
-    const rest = { key, priority, attempt, report, error, host, process };
+    const rest = { key, group: job.group, priority, attempt, report, error, host, process };
     return { id, state: isWaiting ? "waiting" : state, data, ...times, ...rest };
   }
 }
 
 function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
   const { id, data, key, priority, attempt, report, reason: error, diedAt } = letter;
-  return { id, state: "dead", data, key, priority, attempt, report, error, time: 0, epoch: diedAt };
+  return {
+    id,
+    state: "dead",
+    data,
+    key,
+    group: letter.group,
+    priority,
+    attempt,
+    report,
+    error,
+    time: 0,
+    epoch: diedAt,
+  };
 }
 
 function lengthOfStatus(job: JobStatus): number {
