@@ -36,6 +36,8 @@ export interface NaiveSchedule {
   next: number | undefined;
   /** All jobs since the schedule was created. */
   readonly added: readonly Addition[];
+  /** Number of occurrences that have added no job. Missed ones in a row count once. */
+  readonly skipped: number;
   /** The last decision since the settings were changed. */
   readonly decision?: Decision;
 }
@@ -56,8 +58,11 @@ export class NaiveSchedules {
   /** The records that a snapshot must contain. */
   get records(): ReadonlyMap<string, object> {
     return new Map(
-      [...this.all].map(([name, { settings, revision, next, added }]) => {
-        return [name, { name, ...settings, revision, next, last: added.at(-1)?.occurrence }];
+      [...this.all].map(([name, { settings, revision, next, added, skipped }]) => {
+        return [
+          name,
+          { name, ...settings, skipped, revision, next, last: added.at(-1)?.occurrence },
+        ];
       }),
     );
   }
@@ -67,8 +72,8 @@ export class NaiveSchedules {
     const found = this.all.get(name);
     const isSame = JSON.stringify(found?.settings) === JSON.stringify(settings);
     if (isSame) return;
-    const { next, added = [] } = found ?? {};
-    this.all.set(name, { name, settings, revision: index, next, added });
+    const { next, added = [], skipped = 0 } = found ?? {};
+    this.all.set(name, { name, settings, revision: index, next, added, skipped });
   }
 
   delete(name: string): void {
@@ -95,14 +100,16 @@ export class NaiveSchedules {
       jobs.operate({ type: "enqueue", queue, id: jobIdOf(name, occurrence), data }, moment);
       added = [...added, { occurrence, time, settings }];
     }
+    const isOverlap = occurrence !== undefined && added === schedule.added;
+    const skipped = schedule.skipped + Number(isOverlap) + Number(step.missed !== undefined);
     const decision = { time, expected: schedule.next, occurrence };
-    this.all.set(name, { ...schedule, revision: moment.index, next, added, decision });
+    this.all.set(name, { ...schedule, revision: moment.index, next, added, decision, skipped });
   }
 }
 
 /** Returns a moment in UTC, such as "2030-01-01T01:30Z". Leaves out seconds that are 0. */
 export function momentText(time: number): string {
-  return new Date(time).toISOString().replace(":00.000Z", "Z");
+  return new Date(time).toISOString().replace(":00.000Z", "Z").replace(".000Z", "Z");
 }
 
 function jobIdOf(name: string, occurrence: number): string {

@@ -217,7 +217,8 @@ function randomScheduleCommand(rng: Rng): KvCommand {
   const overlap = rng.pick(["skip", "allow"] as const);
   const catchUpMs = rng.pick([0, 3_600_000]);
   const job = { queue, data: "0" };
-  return { type: "set-schedule", name, cron, timeZone: "UTC", ...job, overlap, catchUpMs };
+  const times = cron === "*/20 * * * *" && overlap === "skip" ? { everyMs: 90_000 } : { cron };
+  return { type: "set-schedule", name, ...times, timeZone: "UTC", ...job, overlap, catchUpMs };
 }
 
 function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {

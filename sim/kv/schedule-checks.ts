@@ -28,7 +28,7 @@ function problemOfAdded({ name, added }: NaiveSchedule): string | undefined {
   const periodMs = periodOf(settings);
   const isLatest = periodMs === undefined || (occurrence % periodMs === 0 && lateMs < periodMs);
   if (!isLatest || lateMs < 0)
-    return `${what}, which is not the latest occurrence of ${settings.cron} at ${momentText(time)}`;
+    return `${what}, which is not the latest occurrence of ${settings.cron ?? `every ${periodMs} ms`} at ${momentText(time)}`;
   if (lateMs > maxLateMs(settings)) return `${what}, which is ${lateMs} ms late`;
   return undefined;
 }
@@ -46,7 +46,8 @@ function problemOfDecision({ name, settings, added, decision }: NaiveSchedule): 
 }
 
 /** Returns the time between two occurrences, if it is always the same. */
-function periodOf({ cron, timeZone }: ScheduleSettings): number | undefined {
+function periodOf({ cron = "", timeZone, everyMs }: ScheduleSettings): number | undefined {
+  if (everyMs !== undefined) return everyMs;
   return timeZone === "UTC" ? PERIODS.get(cron) : undefined;
 }
 

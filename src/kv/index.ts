@@ -90,7 +90,7 @@ export type {
 export type { KvEnqueued, NewJob } from "./client/jobs/enqueue-many.ts";
 export type { KvJobInfo, KvJobPage, ListJobsOptions } from "./client/jobs/lookups.ts";
 export type { JobState } from "./protocol/jobs.ts";
-export type { CronHandler, CronJob, CronOptions } from "./client/jobs/cron.ts";
+export type { CronHandler, CronJob, CronOptions, CronTimes } from "./client/jobs/cron.ts";
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
 export type { ScheduleOptions } from "./client/jobs/schedules.ts";

@@ -411,11 +411,11 @@ describe("quorate schedules", () => {
     const client = KvClient.connect(endpoints.split(","));
     await client.schedule("yearly", { cron: "0 12 24 12 *", timeZone: "Asia/Tokyo", queue: "q" });
     await vi.waitFor(async () => {
-      expect((await schedules()).stdout).toMatch(/ \d{4}-12-24T03:00Z\n$/);
+      expect((await schedules()).stdout).toMatch(/ \d{4}-12-24T03:00Z +-\n$/);
     }, PATIENCE_MS);
     const [headings, line] = (await schedules()).stdout.split("\n");
-    expect(headings).toMatch(/^SCHEDULE +CRON +TIME ZONE +QUEUE +LAST +NEXT$/);
-    expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z$/);
+    expect(headings).toMatch(/^SCHEDULE +CRON +TIME ZONE +QUEUE +LAST +NEXT +SKIPPED$/);
+    expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z +-$/);
     const listed: unknown = JSON.parse((await schedules("--json")).stdout);
     expect(listed).toMatchObject([{ name: "yearly", overlap: "skip", last: null }]);
     await client.unschedule("yearly");

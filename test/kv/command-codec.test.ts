@@ -205,7 +205,7 @@ const EXAMPLES: {
   "set-schedule": [
     [
       { type: "set-schedule", name: "s", ...schedule },
-      "00 98 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007",
+      "00 99 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007d40000",
     ],
   ],
   "delete-schedule": [
@@ -230,8 +230,12 @@ const EXAMPLES: {
   ],
   clock: [
     [
-      { type: "clock", time: 1, steps: [{ name: "s", revision: 2, occurrence: 3, next: 4 }] },
-      "00 93 a5636c6f636b 019194a173020304",
+      {
+        type: "clock",
+        time: 1,
+        steps: [{ name: "s", revision: 2, occurrence: 3, next: 4, missed: 1 }],
+      },
+      "00 93 a5636c6f636b 019195a17302030401",
     ],
   ],
 };

@@ -249,32 +249,47 @@ async function absenceOf(client: KvClient, queue: string): Promise<string | unde
 
 // `quorate schedules`: lists the schedules of jobs with their next occurrences.
 
-const SCHEDULE_HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT"];
+const SCHEDULE_HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT", "SKIPPED"];
 
 export function schedules(command: Command): void {
   asClient(command)
     .description(
       `Lists all schedules with their last and their next occurrence. The times are in UTC. An occurrence is the last
-one if it has added a job to the queue.`,
+one if it has added a job to the queue. One is skipped if the previous job has not ended (overlap), the cluster was
+unavailable (late), or the queue was full. "quorate jobs unschedule NAME" deletes a schedule.`,
     )
     .action((flags) => call(flags, (options) => KvClient.connect(options), listSchedules));
 }
 
 async function listSchedules(client: KvClient): Promise<Answer> {
-  const json = (await client.listSchedules()).map(({ last, next, ...schedule }) => ({
+  const all = await client.listSchedules();
+  const json = all.map(({ cron, everyMs, last, next, lastSkipped, ...schedule }) => ({
     ...schedule,
+    cron: cron ?? null,
+    everyMs: everyMs ?? null,
     last: textOf(last),
     next: textOf(next),
+    lastSkipped: lastSkipped === undefined ? null : { ...lastSkipped, at: textOf(lastSkipped.at) },
   }));
-  const rows = json.map(({ name, cron, timeZone, queue, last, next }) => {
-    return [name, cron, timeZone, queue, last ?? "-", next ?? "-"];
+  const rows = json.map(({ name, cron, everyMs, timeZone, queue, last, next, ...rest }) => {
+    const { skipped, lastSkipped: skip, isQueueFull } = rest;
+    const times = cron === null ? [`every ${everyMs} ms`, "-"] : [cron, timeZone];
+    const skips = skip === null ? "-" : `${skipped}, last ${skip.at} (${skip.reason})`;
+    return [
+      name,
+      ...times,
+      isQueueFull ? `${queue} (full)` : queue,
+      last ?? "-",
+      next ?? "-",
+      skips,
+    ];
   });
   const text =
     rows.length === 0 ? "There are no schedules." : tableWithHeadings(SCHEDULE_HEADINGS, rows);
   return { json, text };
 }
 
-/** Returns a time such as "2030-01-01T00:00Z". Occurrences are whole minutes. */
+/** Returns a time such as "2030-01-01T00:00Z". Leaves out seconds that are 0. */
 function textOf(moment: Date | undefined): string | null {
-  return moment === undefined ? null : `${moment.toISOString().slice(0, 16)}Z`;
+  return moment === undefined ? null : moment.toISOString().replace(/(:00)?\.000Z/, "Z");
 }

@@ -25,7 +25,7 @@ import type { StoreCalls } from "./calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
-import type { CronHandler, CronOptions } from "./jobs/cron.ts";
+import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
 import { JobIds, nameOf } from "../protocol/new-jobs.ts";
 import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
@@ -427,7 +427,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Runs `handler` at each occurrence of a cron expression, in one of the processes that make this call. See docs/cron.md.
+   * Runs `handler` at each occurrence of a cron expression or of `{ everyMs }`, in one of the processes that make this call. See docs/cron.md.
    *
    * ```ts
    * void client.cron("report", "0 7 * * *", ({ scheduledAt }) => sendReport(scheduledAt), { timeZone: "Europe/Berlin" });
@@ -443,7 +443,7 @@ export class KvClient implements AsyncDisposable {
    */
   cron(
     name: string,
-    expression: string,
+    expression: CronTimes,
     handler: CronHandler,
     options: CronOptions = {},
   ): Promise<void> {
@@ -451,7 +451,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Adds a job to a queue at each occurrence of a cron expression. Every process can call this at its start: if the schedule already has these
+   * Adds a job to a queue at each occurrence of `cron` or `everyMs`. Every process can call this at its start: if the schedule already has these
    * settings, nothing changes. Rejects like a write, and with `RAFT_INVALID_OPTION`, which names the wrong field of the expression.
    *
    * ```ts

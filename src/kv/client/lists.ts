@@ -7,7 +7,7 @@ import { checkOptions, integer } from "../../util/check-options.ts";
 import type { QueueStatus } from "../protocol/jobs.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
-import type { ScheduleStatus } from "../protocol/schedules.ts";
+import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
 
 /** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
@@ -23,11 +23,13 @@ export interface ListLocksOptions extends ListOptions {
 }
 
 /** A schedule, without the data of its jobs. */
-export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next"> {
+export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next" | "lastSkipped"> {
   /** The last occurrence that has added a job. */
   readonly last: Date | undefined;
   /** The next occurrence. `undefined` until the leader has computed it. If the settings have changed since, it is that of the old ones. */
   readonly next: Date | undefined;
+  /** The latest occurrence that has added no job: the previous job had not ended, the cluster was unavailable, or the queue was full. */
+  readonly lastSkipped: { readonly at: Date; readonly reason: SkipReason } | undefined;
 }
 
 /** A request that holds a lock or waits for it. */
@@ -105,7 +107,9 @@ function listedLock({ since, ...entry }: LockEntry, now: number): KvListedLock {
 }
 
 function listedSchedule(schedule: ScheduleStatus): KvListedSchedule {
-  return { ...schedule, last: dateOf(schedule.last), next: dateOf(schedule.next) };
+  const { last, next, lastSkipped: skip } = schedule;
+  const lastSkipped = skip && { at: new Date(skip.at), reason: skip.reason };
+  return { ...schedule, last: dateOf(last), next: dateOf(next), lastSkipped };
 }
 
 function dateOf(time: number | undefined): Date | undefined {

@@ -1,5 +1,5 @@
 /**
- * Cron expressions with five fields, and the moments at which they occur in a time zone.
+ * The moments at which a cron expression occurs in a time zone.
  *
  * As in the cron of most Linux distributions, a local time that is skipped because clocks are set forward occurs right after the gap, and
  * one that is repeated occurs the first time. Schedules that run in every hour follow the real time instead: they also run in a repeated
@@ -10,8 +10,11 @@
 
 import { format, must, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
+import { fieldsOf } from "./cron-fields.ts";
+import type { CronFields } from "./cron-fields.ts";
 
-const MINUTE = 60_000;
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
@@ -24,50 +27,13 @@ const MAX_OFFSETS = 1_000;
 /** 29 February falls on each day of the week at least once in this time. */
 const HORIZON = 41 * 366 * DAY;
 
-interface Field {
-  readonly name: string;
-  readonly min: number;
-  readonly max: number;
-  /** Names for the values from `min` on. */
-  readonly names?: readonly string[];
-}
-
-const FIELDS: readonly Field[] = [
-  { name: "minute", min: 0, max: 59 },
-  { name: "hour", min: 0, max: 23 },
-  { name: "day of month", min: 1, max: 31 },
-  {
-    name: "month",
-    min: 1,
-    max: 12,
-    names: "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC".split(" "),
-  },
-  { name: "day of week", min: 0, max: 7, names: "SUN MON TUE WED THU FRI SAT".split(" ") },
-];
-
 /** Requires a cron expression that occurs at some time. A problem names the field. */
 export const cronRule: Rule = (name, value) => {
-  const fields = typeof value === "string" ? fieldsIn(value) : [];
-  if (fields.length !== FIELDS.length) {
-    const names = FIELDS.map((field) => field.name).join(", ");
-    return [`${name} must have five fields (${names}), not ${format(value)}`];
-  }
-  const problems = FIELDS.flatMap((field, at) =>
-    valuesIn(fields[at], field) === undefined ? [problemWith(name, field, fields[at])] : [],
-  );
-  if (problems.length > 0 || new LocalTimes(fields).after(0) < Infinity) return problems;
-  const [, , day, month] = fields;
-  return [
-    `the field "day of month" of ${name} must be a day that month ${month} has, not "${day}"`,
-  ];
+  const fields = fieldsOf(name, value);
+  if ("problems" in fields) return fields.problems;
+  if (new LocalTimes(fields).after(0) < Infinity) return [];
+  return [`${name} must name a day that its months have, but ${format(value)} never occurs`];
 };
-
-function problemWith(name: string, field: Field, text: string | undefined): string {
-  const { min, max, names } = field;
-  const range = `${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
-  const expected = `"*" or values from ${range}, such as "${min},${max}", "${min}-${max}" or "*/2"`;
-  return `the field "${field.name}" of ${name} must be ${expected}, not ${format(text)}`;
-}
 
 /** Requires the name of a time zone that this version of Node knows. */
 export const timeZoneRule: Rule = must('a time zone such as "Europe/Berlin"', isTimeZone);
@@ -83,20 +49,32 @@ function isTimeZone(value: unknown): boolean {
   }
 }
 
-/** The occurrences of a cron expression in a time zone. Moments are in milliseconds since 1970, and occurrences are whole minutes. */
+/** The occurrences of a cron expression in a time zone. Moments are in milliseconds since 1970, and occurrences are whole seconds. */
 export class Cron {
   readonly #times: LocalTimes;
+  readonly #seconds: readonly number[];
   readonly #zone: TimeZone;
 
   /** Throws `RAFT_INVALID_OPTION`. */
   constructor(expression: string, timeZone: string) {
     throwIfInvalid([...cronRule("cron", expression), ...timeZoneRule("timeZone", timeZone)]);
-    this.#times = new LocalTimes(fieldsIn(expression));
+    const fields = fieldsOf("cron", expression) as CronFields;
+    this.#times = new LocalTimes(fields);
+    this.#seconds = fields.seconds;
     this.#zone = zoneOf(timeZone);
   }
 
   /** Returns the first occurrence after a moment. */
   next(after: number): number {
+    const minute = wholeMinutes(after);
+    const second = this.#seconds.find((each) => minute + each * SECOND > after);
+    if (second !== undefined && this.#nextMinute(minute - 1) === minute)
+      return minute + second * SECOND;
+    return this.#nextMinute(after) + (this.#seconds[0] ?? 0) * SECOND;
+  }
+
+  /** Returns the first minute with occurrences that begins after a moment. */
+  #nextMinute(after: number): number {
     if (this.#times.isHourly) {
       const next = this.#nextNearChange(after);
       if (next !== undefined) return next;
@@ -139,51 +117,31 @@ export class Cron {
   }
 }
 
-/** The local times that match the fields of an expression. They are in milliseconds, as if the time zone was UTC. */
+/** The local minutes that match the fields of an expression. They are in milliseconds, as if the time zone was UTC. */
 class LocalTimes {
   /** Whether the schedule runs in every hour of a day. */
   readonly isHourly: boolean;
-  readonly #minutes: readonly number[];
-  readonly #hours: readonly number[];
-  readonly #days: ReadonlySet<number>;
-  readonly #months: ReadonlySet<number>;
-  readonly #weekdays: ReadonlySet<number>;
-  /** Whether one of the two fields for days is enough. Both must match if one of them begins with "*". */
-  readonly #isEitherDay: boolean;
+  readonly #fields: CronFields;
 
-  constructor(fields: readonly string[]) {
-    const [minutes = [], hours = [], days, months, weekdays = []] = FIELDS.map((field, at) =>
-      valuesIn(fields[at], field),
-    );
-    this.isHourly = new Set(hours).size === 24;
-    this.#minutes = minutes.toSorted((a, b) => a - b);
-    this.#hours = hours.toSorted((a, b) => a - b);
-    this.#days = new Set(days);
-    this.#months = new Set(months);
-    this.#weekdays = new Set(weekdays.map((day) => day % 7));
-    this.#isEitherDay = [fields[2], fields[4]].every((text) => text?.startsWith("*") === false);
+  constructor(fields: CronFields) {
+    this.isHourly = fields.hours.length === 24;
+    this.#fields = fields;
   }
 
   /** Returns the first matching time after `local`, or `Infinity` if there is none. */
   after(local: number): number {
+    const { minutes, hours, hasDay } = this.#fields;
     const today = local - (local % DAY);
     for (let day = today; day < today + HORIZON; day += DAY) {
-      if (!this.#hasDay(new Date(day))) continue;
-      for (const hour of this.#hours) {
+      if (!hasDay(new Date(day))) continue;
+      for (const hour of hours) {
         const begin = day + hour * HOUR;
         if (begin + HOUR <= local) continue;
-        const minute = this.#minutes.find((each) => begin + each * MINUTE > local);
+        const minute = minutes.find((each) => begin + each * MINUTE > local);
         if (minute !== undefined) return begin + minute * MINUTE;
       }
     }
     return Infinity;
-  }
-
-  #hasDay(date: Date): boolean {
-    if (!this.#months.has(date.getUTCMonth() + 1)) return false;
-    const isDay = this.#days.has(date.getUTCDate());
-    const isWeekday = this.#weekdays.has(date.getUTCDay());
-    return this.#isEitherDay ? isDay || isWeekday : isDay && isWeekday;
   }
 }
 
@@ -262,35 +220,4 @@ function zoneOf(name: string): TimeZone {
 
 function wholeMinutes(moment: number): number {
   return Math.floor(moment / MINUTE) * MINUTE;
-}
-
-function fieldsIn(expression: string): readonly string[] {
-  return expression.trim().split(/\s+/);
-}
-
-/** A value, or a range or "*" with an optional step. */
-const ITEM = /^(?:(\d+|[A-Z]+)|(?:\*|(\d+|[A-Z]+)-(\d+|[A-Z]+))(?:\/(\d+))?)$/i;
-
-/** Returns the values of a field, or `undefined` if it is invalid. */
-function valuesIn(text: string = "", field: Field): readonly number[] | undefined {
-  const values: number[] = [];
-  for (const item of text.split(",")) {
-    const match = ITEM.exec(item);
-    if (match === null) return undefined;
-    const [, value, first = value, last = value, step = "1"] = match;
-    const from = first === undefined ? field.min : numberFrom(first, field);
-    const to = last === undefined ? field.max : numberFrom(last, field);
-    const by = Number(step);
-    const isValid =
-      from >= field.min && from <= to && to <= field.max && by >= 1 && by <= field.max;
-    if (!isValid) return undefined;
-    for (let each = from; each <= to; each += by) values.push(each);
-  }
-  return values;
-}
-
-/** Returns `NaN` if the text is neither a number nor a name. */
-function numberFrom(text: string, { min, names = [] }: Field): number {
-  const at = names.indexOf(text.toUpperCase());
-  return at === -1 ? Number(text) : min + at;
 }

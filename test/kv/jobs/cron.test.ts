@@ -82,6 +82,20 @@ test.each([
   ["0 0 29 2 *", ["2028-02-29 00:00", "2032-02-29 00:00", "2036-02-29 00:00"]],
   ["0 0 * * 7", ["2026-01-04 00:00", "2026-01-11 00:00", "2026-01-18 00:00"]],
   [" 0  0 * * 0 ", ["2026-01-04 00:00", "2026-01-11 00:00", "2026-01-18 00:00"]],
+  ["@daily", ["2026-01-01 00:00", "2026-01-02 00:00", "2026-01-03 00:00"]],
+  ["@Weekly", ["2026-01-04 00:00", "2026-01-11 00:00", "2026-01-18 00:00"]],
+  ["*/60 */24 * * *", ["2026-01-01 00:00", "2026-01-02 00:00", "2026-01-03 00:00"]],
+  ["5/25 * * * *", ["2026-01-01 00:05", "2026-01-01 00:30", "2026-01-01 00:55"]],
+  ["0 0 L * ?", ["2026-01-31 00:00", "2026-02-28 00:00", "2026-03-31 00:00"]],
+  ["0 0 15,L-1 * *", ["2026-01-15 00:00", "2026-01-30 00:00", "2026-02-15 00:00"]],
+  ["0 0 L 2 *", ["2026-02-28 00:00", "2027-02-28 00:00", "2028-02-29 00:00"]],
+  ["0 0 0 ? * 5L", ["2026-01-30 00:00", "2026-02-27 00:00", "2026-03-27 00:00"]],
+  ["0 0 * * sat#L", ["2026-01-31 00:00", "2026-02-28 00:00", "2026-03-28 00:00"]],
+  ["0 0 * * WED#1,7#2", ["2026-01-07 00:00", "2026-01-11 00:00", "2026-02-04 00:00"]],
+  ["0 0 * 2 MON#5", ["2044-02-29 00:00", "2072-02-29 00:00", "2112-02-29 00:00"]],
+  ["0 0 * * SAT-SUN", ["2026-01-03 00:00", "2026-01-04 00:00", "2026-01-10 00:00"]],
+  ["0 0 * * 1/2", ["2026-01-02 00:00", "2026-01-05 00:00", "2026-01-07 00:00"]],
+  ["0 0 * March,July Sunday", ["2026-03-01 00:00", "2026-03-08 00:00", "2026-03-15 00:00"]],
 ])("the next occurrences of %j are correct", (expression, expected) => {
   expect(occurrences(expression, "UTC", "2025-12-31 23:59", 3)).toEqual(expected);
 });
@@ -94,18 +108,33 @@ test.each([
   ["0 0 * * FRI-MON", 'the field "day of week" of cron'],
   ["*/90 * * * *", 'the field "minute" of cron'],
   ["*/0 * * * *", 'the field "minute" of cron'],
-  ["5/15 * * * *", 'the field "minute" of cron'],
+  ["*/90 * * * *", "for another interval, use everyMs"],
+  ["0 0 * * 1#6", 'the field "day of week" of cron'],
+  ["0 0 * * L", 'the field "day of week" of cron'],
+  ["0 0 15W * *", 'the field "day of month" of cron'],
+  ["0 0 * MA *", 'the field "month" of cron'],
+  ["60 * * * * *", 'the field "second" of cron'],
   ["1e1 * * * *", 'the field "minute" of cron'],
   ["1, * * * *", 'the field "minute" of cron'],
   ["1.5 * * * *", 'the field "minute" of cron'],
-  ["0 0 30 2 *", 'the field "day of month" of cron must be a day that month 2 has, not "30"'],
-  ["0 0 31 4,6 *", 'the field "day of month" of cron must be a day that month 4,6 has, not "31"'],
-  ["0 0 * * * *", "cron must have five fields"],
-  ["@daily", "cron must have five fields"],
+  ["0 0 30 2 *", 'cron must name a day that its months have, but "0 0 30 2 *" never occurs'],
+  ["0 0 L-30 4,6 *", "never occurs"],
+  ["0 0 0 * * * 2030", "cron must have five fields"],
+  ["@reboot", "cron must have five fields"],
   ["", "cron must have five fields"],
 ])("the invalid expression %j is refused, and the error names the field", (expression, message) => {
   expect(() => new Cron(expression, "UTC")).toThrow(message);
   expect(() => new Cron(expression, "UTC")).toThrow(RaftError);
+});
+
+test("store rule 88: the first of six fields is the second, also while clocks are set back", () => {
+  const cron = new Cron("10,40 30 2 * * *", "Europe/Berlin");
+  const at = (time: string): number => Date.parse(`2026-10-${time}Z`);
+  expect(cron.next(at("25T00:29:50"))).toBe(at("25T00:30:10"));
+  expect(cron.next(at("25T00:30:10"))).toBe(at("25T00:30:40"));
+  expect(cron.next(at("25T00:30:40"))).toBe(at("26T01:30:10"));
+  expect(cron.next(at("25T01:30:20"))).toBe(at("26T01:30:10"));
+  expect(cron.latest(at("01T00:00:00"), at("26T01:30:39"))).toBe(at("26T01:30:10"));
 });
 
 test.each(["Europe/Atlantis", "", "+02:00", "Europe/Berlin "])(

@@ -40,7 +40,7 @@ test("more than 1,000 schedules are listed in several parts", async () => {
 
 test.each<[Partial<Extract<ScheduleOptions, { queue: string }>>, string]>([
   [{ cron: "0 24 * * *" }, 'the field "hour" of cron must be'],
-  [{ cron: "0 0 30 2 *" }, 'the field "day of month" of cron must be'],
+  [{ cron: "0 0 30 2 *" }, "never occurs"],
   [{ timeZone: "Berlin" }, 'timeZone must be a time zone such as "Europe/Berlin", not "Berlin"'],
   [{ queue: "a\0b" }, "queue must be"],
   [{ catchUpMs: -1 }, "catchUpMs must be"],

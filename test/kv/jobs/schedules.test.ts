@@ -229,7 +229,7 @@ test("a schedule waits for another leader if this one does not know its time zon
   expect(await store.next()).toEqual([undefined]);
 });
 
-test("an occurrence adds its job later if the queue was full", async () => {
+test("an occurrence adds its job later if the queue was full, or else counts as skipped", async () => {
   const store = new ScheduledStore();
   await store.schedule();
   await store.lead("2030-01-01 02:00");
@@ -242,11 +242,14 @@ test("an occurrence adds its job later if the queue was full", async () => {
   }
   expect(await store.lead("2030-01-01 02:30")).toBe(1);
   expect(await store.status()).toMatchObject({ waiting: MAX_WAITING });
+  expect(await skipsOf(store)).toBe("0 none 01-01, queue is full");
   await store.store.apply({ type: "delete-job", queue: "q", id: "0" });
   await store.lead("2030-01-01 02:31");
   const after = "s/";
   const { jobs: added } = await store.query({ type: "jobs", queue: "q", after, limit: 10 });
   expect(added).toMatchObject([{ id: "s/2030-01-01T02:30Z" }]);
+  await store.lead("2030-01-02 02:30", "2030-01-02 04:00");
+  expect(await skipsOf(store)).toBe("1 full 01-02");
 });
 
 test("all schedules that are due at the same time add their jobs, and a deleted one adds none", async () => {
@@ -362,4 +365,38 @@ test("an appointment in the past starts at once, and one behind a running job wi
   expect(await store.running(worker)).toEqual(["a"]);
   await store.done(worker, 2);
   expect(await store.status()).toMatchObject({ waiting: 0, delayed: 0, running: 0, finished: 2 });
+});
+
+test.each([
+  [{ cron: "*/30 * * * * *" }, ["02:30:30Z", "02:31Z"]],
+  [{ cron: undefined, everyMs: 22_500 }, ["02:30:22.500Z", "02:30:45Z"]],
+])(
+  "store rule 88: with %j, each occurrence adds a job with an id of its own",
+  async (times, expected) => {
+    const store = new ScheduledStore();
+    await store.schedule(times);
+    await store.lead("2030-01-01 02:30:01", "2030-01-01 02:30:31", "2030-01-01 02:31:01");
+    expect(await store.ids()).toEqual(expected.map((time) => `s/2030-01-01T${time}`));
+  },
+);
+
+async function skipsOf(store: ScheduledStore): Promise<string> {
+  const [found] = (await store.query({ type: "schedules", after: undefined, limit: 1 })).schedules;
+  const { at = 0, reason = "none" } = found?.lastSkipped ?? {};
+  const full = found?.isQueueFull === true ? ", queue is full" : "";
+  return `${found?.skipped} ${reason} ${new Date(at).toISOString().slice(5, 10)}${full}`;
+}
+
+test("store rule 89: a schedule shows occurrences that overlap or are too late, also after a change", async () => {
+  const store = new ScheduledStore();
+  await store.schedule({ overlap: "skip" });
+  await store.lead("2030-01-01 00:00", "2030-01-01 02:30");
+  expect(await skipsOf(store)).toBe("0 none 01-01");
+  await store.lead("2030-01-02 02:30");
+  expect(await skipsOf(store)).toBe("1 overlap 01-02");
+  await store.schedule({ overlap: "allow" });
+  await store.lead("2030-01-04 12:00");
+  expect(await skipsOf(store)).toBe("2 late 01-04");
+  await store.lead("2030-01-06 02:31");
+  expect(await skipsOf(store)).toBe("3 late 01-05");
 });

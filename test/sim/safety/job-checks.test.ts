@@ -153,7 +153,14 @@ test("a job for an occurrence that is wrong, not the latest or too late violates
     const job = { queue: "q", data: "1", overlap: "allow", catchUpMs } as const;
     const settings = { cron: "*/20 * * * *", timeZone: "UTC", ...job };
     const addition = { occurrence: occurrence * MINUTE, time: time * MINUTE, settings };
-    return problemOf({ name: "s", settings, revision: 1, next: undefined, added: [addition] });
+    return problemOf({
+      skipped: 0,
+      name: "s",
+      settings,
+      revision: 1,
+      next: undefined,
+      added: [addition],
+    });
   };
   expect(problemAt(20, 21)).toBeUndefined();
   expect(problemAt(20, 39, 60 * MINUTE)).toBeUndefined();
@@ -171,7 +178,15 @@ test("an occurrence that is due and adds no job violates S37", () => {
     const decision = { time: time * MINUTE, expected: expected * MINUTE, occurrence: undefined };
     const added =
       last === undefined ? [] : [{ occurrence: last * MINUTE, time: last * MINUTE, settings }];
-    return problemOf({ name: "s", settings, revision: 1, next: undefined, added, decision });
+    return problemOf({
+      skipped: 0,
+      name: "s",
+      settings,
+      revision: 1,
+      next: undefined,
+      added,
+      decision,
+    });
   };
   expect(problemAt(45, 40)).toContain("no job for 1970-01-01T00:40Z, which was due");
   expect(problemAt(39, 40)).toBeUndefined();

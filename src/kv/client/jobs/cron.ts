@@ -1,7 +1,13 @@
 /** Cron jobs: a schedule, a queue of its own and a worker. Every process declares all three, and the cluster has the first two once. */
 
 import { isRaftError, messageOf } from "../../../errors.ts";
-import { anyFunction, checkOptions, format, throwIfInvalid } from "../../../util/check-options.ts";
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  isObject,
+  throwIfInvalid,
+} from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import type { Scope } from "../../../util/scope.ts";
 import { cronRule } from "../../protocol/cron.ts";
@@ -23,6 +29,9 @@ export interface CronOptions
     Pick<ScheduleOptions, "timeZone" | "overlap" | "catchUpMs">,
     Pick<QueueOptions, "maxAttempts" | "backoff" | "timeoutMs">,
     Pick<WorkOptions, "graceMs" | "signal"> {}
+
+/** A cron expression, or the time between two occurrences in milliseconds. */
+export type CronTimes = string | { readonly everyMs: number };
 
 /** One occurrence of a cron job, as its handler sees it. */
 export interface CronJob extends Omit<KvJob, "data"> {
@@ -65,13 +74,12 @@ export class CronJobs {
   }
 
   /** Throws instead of rejecting if an argument is invalid, because callers rarely await the result. */
-  run(name: string, cron: string, handler: CronHandler, options: CronOptions): Promise<void> {
+  run(name: string, cron: CronTimes, handler: CronHandler, options: CronOptions): Promise<void> {
     throwIfInvalid(queueRule("the name of a cron job", name));
     checkName(name);
-    throwIfInvalid([
-      ...cronRule("the cron expression", cron),
-      ...anyFunction("the handler", handler),
-    ]);
+    if (isObject(cron)) checkOptions(cron, { everyMs: scheduleRules.everyMs }, ["everyMs"]);
+    else throwIfInvalid(cronRule("the cron expression", cron));
+    throwIfInvalid(anyFunction("the handler", handler));
     checkOptions(options, cronRules);
     // Each occurrence would run only one of the two handlers.
     if (this.#running.get(name)?.hasEnded === false)
@@ -91,7 +99,7 @@ export class CronJobs {
 
 interface Definition extends CronOptions {
   readonly name: string;
-  readonly cron: string;
+  readonly cron: CronTimes;
   readonly handler: CronHandler;
 }
 
@@ -145,7 +153,8 @@ class RunningCron {
     // The schedule skips occurrences. This limit also holds for jobs that are added by hand.
     const maxRunning = overlap === "allow" ? await this.#limitWithOverlap() : 1;
     await this.#queue.configure({ maxAttempts, backoff, timeoutMs, maxRunning }, { signal });
-    const schedule = { cron, timeZone, overlap, catchUpMs, queue: this.#queue.name, signal };
+    const times = typeof cron === "string" ? { cron } : cron;
+    const schedule = { ...times, timeZone, overlap, catchUpMs, queue: this.#queue.name, signal };
     await setSchedule(this.#leases.calls, name, schedule);
   }
 

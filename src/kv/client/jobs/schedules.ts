@@ -3,11 +3,11 @@
 import { callRules } from "../../../client/calls.ts";
 import type { CallOptions } from "../../../client/options.ts";
 import { rejection } from "../../../errors.ts";
-import { anything, checkOptions, throwIfInvalid } from "../../../util/check-options.ts";
+import { anything, checkOptions, format, throwIfInvalid } from "../../../util/check-options.ts";
 import type { Rules } from "../../../util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import type { KvValue } from "../../protocol/plain-data.ts";
-import { scheduleCommands } from "../../protocol/schedules.ts";
+import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
 import { jsonFrom, nameOf } from "../../protocol/new-jobs.ts";
 import type { Named, QueueDefinition } from "../../protocol/new-jobs.ts";
@@ -26,9 +26,12 @@ export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
 interface ScheduleTimes extends CallOptions {
   /**
    * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30 from
-   * Monday to Friday. If neither field for days begins with `*`, one of them is enough.
+   * Monday to Friday. With six fields, the first is the second. See docs/cron.md for `@daily`, `L`, `#` and `?`. If neither field for days begins
+   * with `*` or `?`, one of them is enough.
    */
-  readonly cron: string;
+  readonly cron?: string | undefined;
+  /** Instead of `cron`: the time between two occurrences in milliseconds, at least 1,000. They are at the multiples of it since 1970. */
+  readonly everyMs?: number | undefined;
   /** The name of the time zone, such as `"Europe/Berlin"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
   /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
@@ -44,6 +47,7 @@ const rulesOfCommand = scheduleCommands["set-schedule"].fields;
 export const scheduleRules: Rules<keyof ScheduleOptions> = {
   ...callRules,
   cron: cronRule,
+  everyMs: rulesOfCommand.everyMs,
   timeZone: timeZoneRule,
   queue: (name, queue) => rulesOfCommand.queue(name, nameOf(queue as Named)),
   data: anything,
@@ -58,15 +62,21 @@ export async function setSchedule(
   options: ScheduleTimes & { readonly queue: Named; readonly data?: unknown },
 ): Promise<void> {
   checkName(name);
-  checkOptions(options, scheduleRules, ["cron", "queue"]);
-  const { cron, timeZone = "UTC", data = {}, overlap = "skip" } = options;
+  checkOptions(options, scheduleRules, ["queue"]);
+  const problem = problemOfTimes(options);
+  if (problem !== undefined) throwIfInvalid([problem]);
+  const { cron, everyMs, timeZone = "UTC", data = {}, overlap = "skip" } = options;
   const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
   const queue = nameOf(options.queue);
   const settings = { cron, timeZone, queue, data: jsonFrom("data", data), overlap, catchUpMs };
-  const command = { type: "set-schedule", name, ...settings } as const;
+  const command = { type: "set-schedule", name, ...settings, everyMs } as const;
   const { result } = await calls.call(command, { signal, timeoutMs });
-  if (result.status === "full")
-    throw rejection("RAFT_OVERLOADED", "there are already 10,000 schedules");
+  if (result.status !== "full") return;
+  const text = `the schedule ${format(name)} was refused, because there are already 10,000`;
+  throw rejection(
+    "RAFT_OVERLOADED",
+    `${text}: find unused ones with listSchedules, and unschedule them`,
+  );
 }
 
 export async function deleteSchedule(

@@ -16,6 +16,7 @@ import type {
   ScheduleStatus,
   ScheduleStep,
   SetScheduleCommand,
+  SkipReason,
 } from "../../protocol/schedules.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
@@ -80,7 +81,15 @@ export class Schedules {
     if (found === undefined && this.#checkAt.size >= MAX_SCHEDULES) return FULL;
     if (found !== undefined && hasSettings(found, settings)) return OK;
     const { last, next, highest, since } = found ?? {};
-    this.#table.set(name, { ...settings, revision: index, last, next, highest, since });
+    this.#table.set(name, {
+      ...settings,
+      ...skipsOf(found),
+      revision: index,
+      last,
+      next,
+      highest,
+      since,
+    });
     this.#checkAt.set(name, 0);
     return OK;
   }
@@ -136,19 +145,22 @@ export class Schedules {
   }
 
   #carryOut(
-    { name, revision, occurrence, next }: ScheduleStep,
+    { name, revision, occurrence, next, missed }: ScheduleStep,
     time: number,
     moment: Moment,
   ): void {
     const schedule = this.#table.get(name);
     if (schedule?.revision !== revision) return;
     let { last, highest, since } = schedule;
-    if (occurrence !== undefined && !this.#isSkipped(schedule)) {
+    let skips = withSkip(skipsOf(schedule), missed, schedule.isQueueFull ? "full" : "late");
+    if (this.#isSkipped(schedule)) skips = withSkip(skips, occurrence, "overlap");
+    else if (occurrence !== undefined) {
       const { queue, data } = schedule;
       const job = { type: "enqueue", queue, id: jobIdOf(name, occurrence), data } as const;
       if (this.#jobs.operate(job, moment).status === "full") {
         // The leader tries again as long as the occurrence is not too old.
-        this.#checkAt.set(name, time + MINUTE);
+        this.#checkAt.set(name, Math.min(next, time + MINUTE));
+        this.#table.set(name, { ...schedule, isQueueFull: true });
         return;
       }
       const before = Math.max(last ?? 0, highest ?? 0);
@@ -156,7 +168,15 @@ export class Schedules {
       if (occurrence !== schedule.next || occurrence < (last ?? Infinity)) since = occurrence;
       last = occurrence;
     }
-    this.#table.set(name, { ...schedule, revision: moment.index, last, next, highest, since });
+    this.#table.set(name, {
+      ...schedule,
+      ...skips,
+      revision: moment.index,
+      last,
+      next,
+      highest,
+      since,
+    });
     this.#checkAt.set(name, next);
   }
 
@@ -193,14 +213,15 @@ function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
   const missedSince = Math.min(now, expected - 1);
   const oldest = now - Math.max(catchUpMs, MIN_CATCH_UP_MS);
   try {
-    const cron = new Cron(schedule.cron, schedule.timeZone);
+    const cron = occurrencesOf(schedule);
     const occurrence = cron.latest(Math.max(begin, missedSince, oldest - 1), now);
+    const missed = cron.latest(Math.max(begin, missedSince), (occurrence ?? now + 1) - 1);
     const hasRun = (time: number): boolean => time === last || time === schedule.highest;
     let next = cron.next(Math.max(begin, now));
     while (hasRun(next)) next = cron.next(next);
     if (occurrence !== undefined && !hasRun(occurrence))
-      return { name, revision, occurrence, next };
-    return next === schedule.next ? undefined : { name, revision, next };
+      return { name, revision, occurrence, next, missed };
+    return next === schedule.next ? undefined : { name, revision, next, missed };
   } catch {
     // This version of Node does not know the time zone. The schedule waits for another leader.
     return undefined;
@@ -215,9 +236,30 @@ function isPast({ last = 0, since = last }: Schedule, now: number): boolean {
   return now >= since - CLOCK_NOISE_MS && now >= last - MAX_SETBACK_MS;
 }
 
-/** Returns the id of the job of an occurrence, such as "report/2030-01-01T00:00Z". */
+function occurrencesOf({ cron = "", timeZone, everyMs }: Schedule): Pick<Cron, "next" | "latest"> {
+  if (everyMs === undefined) return new Cron(cron, timeZone);
+  const latestAt = (time: number): number => time - (time % everyMs);
+  return {
+    next: (after) => latestAt(after) + everyMs,
+    latest: (after, until) => (latestAt(until) > after ? latestAt(until) : undefined),
+  };
+}
+
+type Skips = Pick<Schedule, "skipped" | "lastSkipped" | "isQueueFull">;
+
+/** Returns what a schedule keeps about skipped occurrences when it changes. */
+function skipsOf({ skipped = 0, lastSkipped }: Partial<Skips> = {}): Skips {
+  return { skipped, lastSkipped, isQueueFull: false };
+}
+
+function withSkip(skips: Skips, at: number | undefined, reason: SkipReason): Skips {
+  if (at === undefined) return skips;
+  return { ...skips, skipped: skips.skipped + 1, lastSkipped: { at, reason } };
+}
+
+/** Returns the id of the job of an occurrence, such as "report/2030-01-01T00:00Z". It has seconds unless they are 0. */
 function jobIdOf(name: string, occurrence: number): string {
-  return `${name}/${new Date(occurrence).toISOString().slice(0, 16)}Z`;
+  return `${name}/${new Date(occurrence).toISOString().replace(/(:00)?\.000Z/, "Z")}`;
 }
 
 function hasSettings(schedule: Schedule, settings: ScheduleSettings): boolean {
