@@ -70,6 +70,7 @@ function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
     delayed: count("delayed"),
     running: count("running"),
     dead: count("dead"),
+    workers: model.workers.filter((worker) => worker.queue === name).length,
     free: model.freeWorkers(name).map(nameOf),
   };
 }

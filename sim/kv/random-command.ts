@@ -69,6 +69,7 @@ const JOB_COMMANDS = [
   "reschedule",
   "delete-job",
   "delete-dead-letters",
+  "empty or remove",
   "subscribe",
   "pause-queue",
   "configure-queue",
@@ -190,6 +191,9 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
         after: rng.below(4),
         until: rng.chance(500_000) ? undefined : rng.below(20),
       };
+    case "empty or remove":
+      if (rng.chance(500_000)) return { type: "remove-queue", queue };
+      return { type: "empty-queue", queue, withBegun: rng.chance(500_000) };
     case "subscribe":
       return { type: "subscribe", topic: TOPIC, queue, isSubscribed: rng.chance(700_000) };
     case "pause-queue":

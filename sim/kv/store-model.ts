@@ -222,6 +222,10 @@ export class StoreModel {
         return { status: jobs.delete(command.queue, command.id, moment), previous: undefined };
       case "delete-dead-letters":
         return this.#deleteDeadLetters(command);
+      case "empty-queue":
+        return { status: "emptied", ...jobs.empty(command, moment), next: undefined };
+      case "remove-queue":
+        return { status: jobs.removeQueue(command.queue), previous: undefined };
       case "subscribe":
         jobs.subscribe(command);
         return OK;
@@ -257,7 +261,7 @@ export class StoreModel {
     const operations = end.type === "done" && isClaimed ? end.operations : [];
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];
-    const refusal = refused && cause && refusalOf(refused, cause.status);
+    const refusal = refused && cause && refusalOf(refused, cause);
     return this.jobs.end(worker, end, refusal, moment);
   }
 
@@ -279,7 +283,7 @@ export class StoreModel {
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];
     if (refused === undefined || cause === undefined) return { status: "ended", outcome };
-    const reason = refusalOf(refused, cause.status).replace("tx.", "");
+    const reason = refusalOf(refused, cause).replace("tx.", "");
     return { status: "aborted", isFull: cause.status === "full", reason };
   }
 

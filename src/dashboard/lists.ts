@@ -2,10 +2,11 @@
 
 import type { CallOptions } from "../client/index.ts";
 import { systemClock } from "../index.ts";
-import type { KvClient, KvJobInfo, KvListedLock } from "../kv/index.ts";
+import type { KvClient, KvJobInfo, KvListedLock, KvListedSchedule } from "../kv/index.ts";
 import type { LockHolder, LockList, LockState, QueueState } from "./state.ts";
 
 const MAX_QUEUES = 100;
+const MAX_SCHEDULES = 1000;
 /** Limits of the search for the next due job, which reads all jobs: number of queues, and of jobs in each. */
 const SEARCHED = { queues: 20, jobs: 100 };
 
@@ -22,10 +23,28 @@ export async function readQueues(
     return [name, nextDueIn(jobs)] as const;
   });
   const due = new Map(await Promise.all(searched));
+  const schedules = await client.listSchedules({ ...options, limit: MAX_SCHEDULES });
   return queues.map(({ name, isPaused, waiting, delayed, running, dead, finished }) => {
     const nextDueMs = due.get(name);
-    return { name, isPaused, waiting, delayed, running, dead, finished, nextDueMs };
+    const skips = schedules
+      .filter(({ queue }) => queue === name)
+      .flatMap(skipsOf)
+      .slice(0, MAX_SHOWN);
+    return { name, skips, isPaused, waiting, delayed, running, dead, finished, nextDueMs };
   });
+}
+
+const SKIP_REASONS = {
+  overlap: "the previous job had not ended",
+  late: "the cluster was unavailable",
+  full: "the queue was full",
+};
+
+function skipsOf({ name, skipped, lastSkipped, isQueueFull }: KvListedSchedule): readonly string[] {
+  if (isQueueFull) return [`Schedule ${name} adds no jobs, because the queue is full.`];
+  if (lastSkipped === undefined) return [];
+  const last = `${lastSkipped.at.toISOString()}: ${SKIP_REASONS[lastSkipped.reason]}`;
+  return [`Schedule ${name}: ${skipped} skipped, last at ${last}.`];
 }
 
 /** Returns the time until the next delayed job is due, or `undefined` if there is none. */

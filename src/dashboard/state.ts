@@ -109,6 +109,8 @@ export interface LockList {
 
 export interface QueueState {
   readonly name: string;
+  /** Texts about the schedules of the queue that have skipped occurrences. */
+  readonly skips: readonly string[];
   readonly isPaused: boolean;
   readonly waiting: number;
   /** Number of jobs that are not due yet, or wait for their next attempt. */

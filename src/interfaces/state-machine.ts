@@ -1,6 +1,7 @@
 /** The state machine that you write, its commands, and the task that proposes commands on the leader. */
 
 import type { LogIndex } from "../core/types.ts";
+import type { Logger } from "./logger.ts";
 import type { Wait } from "./waiting.ts";
 
 /** A committed command. */
@@ -213,6 +214,8 @@ export interface LedCluster {
    * no `stamper`.
    */
   readonly wallTime?: number | undefined;
+  /** The logger of the leader, for warnings that only one member should give. */
+  readonly logger?: Logger | undefined;
 }
 
 /**

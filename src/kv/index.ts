@@ -93,6 +93,7 @@ export type { JobState } from "./protocol/jobs.ts";
 export type { CronHandler, CronJob, CronOptions, CronTimes } from "./client/jobs/cron.ts";
 export { saga } from "./client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./client/jobs/saga.ts";
+export type { KvEmptied } from "./client/jobs/removal.ts";
 export type { ScheduleOptions } from "./client/jobs/schedules.ts";
 export type { KvTopic, PublishOptions } from "./client/jobs/queue.ts";
 export type { TransactionWrites } from "./client/transactions.ts";
@@ -115,7 +116,10 @@ export type {
   ListLocksOptions,
   ListOptions,
 } from "./client/lists.ts";
-export type { QueueStatus as KvListedQueue } from "./protocol/jobs.ts";
+export type {
+  QueueStatus as KvListedQueue,
+  Subscription as KvListedSubscription,
+} from "./protocol/jobs.ts";
 
 export { STORE_NAME } from "./protocol/commands.ts";
 export { kvStore } from "./store.ts";

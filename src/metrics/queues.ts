@@ -24,9 +24,11 @@ export async function queueMetrics(member: Pick<RaftNode, "status" | "read">): P
     "quorate_jobs_finished_total",
     "Jobs of a queue that have finished.",
   );
+  const workers = new Metric("gauge", "quorate_workers", "Workers of a queue.");
   for (const queue of queues) {
+    workers.set({ queue: queue.name }, queue.workers);
     for (const state of STATES) jobs.set({ queue: queue.name, state }, queue[state]);
     finished.set({ queue: queue.name }, queue.finished);
   }
-  return `${jobs.toString()}${finished.toString()}`;
+  return `${jobs.toString()}${finished.toString()}${workers.toString()}`;
 }

@@ -489,6 +489,7 @@ class LeaderTaskCaller {
       time: clusterTimeNow(raft.state, leadership),
       formatVersion: members.lowestFormatVersion(leadership),
       wallTime: clocks.agreedTime(),
+      logger: this.#settings.logger,
     });
     if (command === undefined) return;
     this.#isWaiting = true;

@@ -401,6 +401,19 @@ describe("quorate jobs", () => {
   });
 });
 
+test("the command line lists and ends subscriptions, and empties and removes a queue", async () => {
+  const client = KvClient.connect(endpoints.split(","));
+  await client.topic("news").subscribe("old");
+  await client.topic("news").publish({});
+  await client.close();
+  expect((await jobs("subscriptions")).stdout).toMatch(/^TOPIC +QUEUE\nnews +old\n$/);
+  expect(await jobs("unsubscribe", "news", "odl")).toMatchObject({ code: 1 });
+  expect(await jsonOfJobs("unsubscribe", "news", "old")).toEqual({ deleted: true });
+  expect((await jobs("empty", "old")).stdout).toBe('Deleted 1 job of the queue "old".\n');
+  expect((await jobs("remove", "old")).stdout).toBe('Removed the queue "old".\n');
+  expect(await jobs("remove", "old")).toMatchObject({ code: 1, stdout: "" });
+});
+
 function schedules(...args: readonly string[]): ReturnType<typeof quorate> {
   return quorate("schedules", ...args, "--endpoints", endpoints);
 }
@@ -418,7 +431,8 @@ describe("quorate schedules", () => {
     expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z +-$/);
     const listed: unknown = JSON.parse((await schedules("--json")).stdout);
     expect(listed).toMatchObject([{ name: "yearly", overlap: "skip", last: null }]);
-    await client.unschedule("yearly");
+    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 0 });
+    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 1 });
     await client.close();
     expect((await schedules("--json")).stdout).toBe("[]\n");
   });

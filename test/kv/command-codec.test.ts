@@ -190,6 +190,13 @@ const EXAMPLES: {
   "delete-job": [
     [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
   ],
+  "empty-queue": [
+    [
+      { type: "empty-queue", queue: "q", withBegun: true, after: "a", until: "b" },
+      "00 95 ab656d7074792d7175657565 a171c3a161a162",
+    ],
+  ],
+  "remove-queue": [[{ type: "remove-queue", queue: "q" }, "00 92 ac72656d6f76652d7175657565 a171"]],
   "delete-dead-letters": [
     [
       { type: "delete-dead-letters", queue: "q", withProgress: false, after: 7, until: 9 },

@@ -9,6 +9,7 @@ import type { JobState, KvJobInfo, KvListedQueue } from "../../kv/index.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
+import { addUpkeep } from "./jobs-upkeep.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 
 /** The output of a command. */
@@ -74,6 +75,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .command("resume <QUEUE>")
     .description("start jobs again")
     .action((queue) => run(queue, (client) => pause(client, queue, false)));
+  addUpkeep(parent, run);
 }
 
 async function list(client: KvClient, queue: string): Promise<Output> {

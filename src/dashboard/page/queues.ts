@@ -25,7 +25,7 @@ export function showQueues({ queues, allowsChanges }: DashboardState): void {
 }
 
 function createRow({ name }: QueueState): Row<QueueState> {
-  const [state, due] = [make("small"), make("span")];
+  const [state, due, skips] = [make("small"), make("span"), make("small")];
   const numbers = COUNTS.map((kind) => ({ kind, place: make("b") }));
   const cells = numbers.map(({ kind, place }) => make("span", kind, place, ` ${kind}`));
   const jobs = make("ul");
@@ -35,6 +35,7 @@ function createRow({ name }: QueueState): Row<QueueState> {
     make("strong", "", name),
     state,
     make("div", "", ...cells, due),
+    skips,
   );
   const details = make("details", "", summary, jobs);
   // Lines that are still there are kept, so that the user can select their text.
@@ -60,6 +61,7 @@ function createRow({ name }: QueueState): Row<QueueState> {
     update(queue) {
       setText(state, queue.isPaused ? " paused" : "");
       for (const { kind, place } of numbers) setText(place, count(queue[kind]));
+      setText(skips, queue.skips.join(" "));
       const { nextDueMs } = queue;
       setText(due, nextDueMs === undefined ? "" : `next job due in ${duration(nextDueMs)}`);
       details.classList.toggle("has-dead", queue.dead > 0);

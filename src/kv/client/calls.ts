@@ -8,10 +8,14 @@ import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
 import type { Clock } from "../../interfaces/clock.ts";
 import type { Answered, Applied } from "../../interfaces/results.ts";
+import { format } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
 import { encodeCommand } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
+import { fullQueueText } from "../protocol/job-operations.ts";
+import type { JobTarget } from "../protocol/job-operations.ts";
+import type { OperationResult } from "../protocol/results.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { pause, Scope } from "../../util/scope.ts";
@@ -119,32 +123,38 @@ function refersToLease(command: KvCommand): boolean {
 }
 
 /** The statuses of results that a client reports as errors. */
-export type Refusal = "invalid-command" | "lost" | "overloaded" | "full";
+export type Refusal = "invalid-command" | "lost" | "overloaded";
 
-/** Returns the error for the result of a command that the client has checked. */
-export function refusalError(status: Refusal): RaftError {
+interface Refused {
+  readonly key?: string | undefined;
+  readonly lease?: { readonly id: LogIndex } | undefined;
+}
+
+/** Returns the error for an operation that has the status "full". */
+export function fullQueueError(operation: JobTarget, result: OperationResult): RaftError {
+  return rejection("RAFT_OVERLOADED", fullQueueText(operation, result));
+}
+
+/** Returns the error for the result of a command that the client has checked. The error names the key and the lease of `operation`. */
+export function refusalError(status: Refusal, { key, lease }: Refused = {}): RaftError {
+  const subject = lease === undefined ? "the lease" : `the lease ${lease.id} for ${format(key)}`;
   switch (status) {
     case "invalid-command": {
       const text = "some members run an older version, which does not support this command";
       return rejection("RAFT_FORMAT_VERSION", `${text}: update all members, then try again`);
     }
     case "lost":
-      return rejection("RAFT_LOST", "the lease has ended");
+      return rejection("RAFT_LOST", `${subject} has ended`);
     case "overloaded": {
-      const text = "too many keys, locks and waiting requests belong to this lease";
-      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 20,000`);
-    }
-    case "full": {
-      const text = "too many jobs of this queue are waiting or delayed";
-      return rejection("RAFT_OVERLOADED", `${text}: the maximum is 100,000`);
+      const text = `${subject} already has the maximum of 20,000 keys, locks and waiting requests`;
+      return rejection("RAFT_OVERLOADED", `${text}: delete some, or use another lease`);
     }
   }
 }
 
 /** Returns whether a client reports a result with this status as an error. */
 export function isRefusal(status: string): status is Refusal {
-  const isFull = status === "overloaded" || status === "full";
-  return isFull || status === "invalid-command" || status === "lost";
+  return status === "overloaded" || status === "invalid-command" || status === "lost";
 }
 
 /** Returns the scope of a call that consists of several requests. If its time is over, the error message is the result of `problem`. */

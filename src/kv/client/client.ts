@@ -11,7 +11,7 @@ import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
-import type { QueueStatus } from "../protocol/jobs.ts";
+import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
@@ -57,7 +57,7 @@ import type {
 } from "./keys.ts";
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
 import type { GrantLeaseOptions, KvLease } from "./leases.ts";
-import { listLocks, listQueues, listSchedules } from "./lists.ts";
+import { listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
 import type { KvListedLock, KvListedSchedule, ListLocksOptions, ListOptions } from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
@@ -476,6 +476,11 @@ export class KvClient implements AsyncDisposable {
     return listQueues(this.#store, options);
   }
 
+  /** Returns which queues are subscribed to which topics, in order of the names of the topics. */
+  listSubscriptions(options: ListOptions = {}): Promise<readonly Subscription[]> {
+    return listSubscriptions(this.#store, options);
+  }
+
   /** Returns the schedules in order of their names. */
   listSchedules(options: ListOptions = {}): Promise<readonly KvListedSchedule[]> {
     return listSchedules(this.#store, options);
@@ -542,7 +547,9 @@ export class KvClient implements AsyncDisposable {
     rules: Rules = writeRules,
   ): Promise<KvWrite> {
     return orReject(() =>
-      this.#store.call(storedOperation(operation), options, rules).then(writeFrom),
+      this.#store
+        .call(storedOperation(operation), options, rules)
+        .then((applied) => writeFrom(applied, operation)),
     );
   }
 }

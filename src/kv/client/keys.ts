@@ -118,9 +118,12 @@ export function changeFrom(options: PutOptions | undefined): Change & Expiry {
 }
 
 /** Converts the result of an operation. Throws if the members have refused it. */
-export function writeFrom({ index, result }: Applied<KvOperationResult>): KvWrite {
+export function writeFrom(
+  { index, result }: Applied<KvOperationResult>,
+  operation: KvOperation<unknown>,
+): KvWrite {
   const { status, previous } = result;
-  if (isRefusal(status)) throw refusalError(status);
+  if (isRefusal(status)) throw refusalError(status, operation);
   return { index, status, previous: previous && decoded(previous) };
 }
 

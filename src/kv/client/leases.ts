@@ -508,7 +508,7 @@ export class LeasedKey {
     const put = async (signal: AbortSignal): Promise<void> => {
       try {
         const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
-        this.#index = writeFrom(await this.#lease.calls.call(command, { signal })).index;
+        this.#index = writeFrom(await this.#lease.calls.call(command, { signal }), command).index;
       } catch (error) {
         mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
         throw error;

@@ -4,7 +4,7 @@ import { readRules } from "../../client/calls.ts";
 import type { ReadCallOptions } from "../../client/options.ts";
 import { compareText } from "../../codec/text.ts";
 import { checkOptions, integer } from "../../util/check-options.ts";
-import type { QueueStatus } from "../protocol/jobs.ts";
+import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
@@ -60,6 +60,16 @@ export function listSchedules(
   return readPages(options, async (after: string | undefined, limit, rest) => {
     const { schedules } = (await calls.ask({ type: "schedules", after, limit }, rest)).answer;
     return [schedules.map(listedSchedule), schedules[limit - 1]?.name];
+  });
+}
+
+export function listSubscriptions(
+  calls: StoreCalls,
+  options: ListOptions,
+): Promise<readonly Subscription[]> {
+  return readPages(options, async (after: string | undefined, _, rest) => {
+    const { subscriptions } = (await calls.ask({ type: "subscriptions", after }, rest)).answer;
+    return [subscriptions, subscriptions.at(-1)?.topic];
   });
 }
 

@@ -20,7 +20,7 @@ import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
-import { isRefusal, refusalError } from "./calls.ts";
+import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
 import type {
@@ -274,8 +274,11 @@ export class TransactionCall {
     const checked = transaction.when.find(({ key }) => key === this.#place?.key)?.key;
     const { index, result } = await calls.call(transaction, this.#rest());
     if (result.status === "conflict") return { key: transaction.when[result.failedAt]?.key };
-    if (result.status === "aborted")
-      throw failureOf(transaction.then[result.failedAt], result.cause.status);
+    if (result.status === "aborted") {
+      const write = transaction.then[result.failedAt];
+      const isFull = result.cause.status === "full" && write !== undefined && isJobOperation(write);
+      throw isFull ? fullQueueError(write, result.cause) : failureOf(write, result.cause.status);
+    }
     const before = checked === undefined ? undefined : seen.get(checked);
     seen.clear();
     if (checked === undefined || before === undefined) return undefined;
@@ -396,7 +399,7 @@ function failureOf(
   write: TransactionOperation | undefined,
   status: OperationResult["status"],
 ): RaftError {
-  if (isRefusal(status)) return refusalError(status);
+  if (isRefusal(status)) return refusalError(status, write && isChange(write) ? write : {});
   const problem =
     status === "wrong-type" ? "its value has another type" : "the result is too large";
   const key = write !== undefined && "key" in write ? write.key : undefined;

@@ -153,6 +153,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
    */
   commandDue(cluster: Omit<LedCluster, "term">): KvCommand | undefined {
     this.#known = { time: cluster.time, at: this.#clock.now() };
+    for (const warning of this.#jobs.warnings.due(cluster.time)) cluster.logger?.warn(warning);
     const { next } = this.#deadlines;
     const { time, wallTime } = cluster;
     const isTickDue =
@@ -246,6 +247,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     await this.#jobs.finished.deadlines.load();
     await this.#expiries.ends.load();
     await this.#schedules.load();
+    await this.#jobs.warnings.load();
   }
 
   /** Waits for the result of a command, and applies those after it. `results` are those of the commands before it. */

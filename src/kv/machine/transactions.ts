@@ -3,7 +3,7 @@
 import { detached } from "../../codec/msgpack.ts";
 import { format } from "../../util/check-options.ts";
 import type { KvCommand } from "../protocol/commands.ts";
-import { isJobOperation } from "../protocol/job-operations.ts";
+import { fullQueueText, isJobOperation } from "../protocol/job-operations.ts";
 import type { Condition } from "../protocol/keys.ts";
 import { AGAIN, isCurrent } from "../protocol/machine-calls.ts";
 import type { CallResult } from "../protocol/machine-calls.ts";
@@ -61,7 +61,7 @@ export function executeEffects(
   const refused = cause && operations[results.length];
   if (cause === undefined || refused === undefined)
     return { status: "ended", outcome: detached(outcome) };
-  const reason = refusalOf(refused, cause.status).replace("tx.", "");
+  const reason = refusalOf(refused, cause).replace("tx.", "");
   return { status: "aborted", isFull: cause.status === "full", reason };
 }
 
@@ -73,16 +73,17 @@ export function executeForJob(
 ): string | undefined {
   const { results, cause } = executeAll(operations, moment, state);
   const operation = cause && operations[results.length];
-  if (operation === undefined) return undefined;
-  return refusalOf(operation, cause?.status ?? "");
+  return cause && operation && refusalOf(operation, cause);
 }
 
 /** The text is replicated, because it is the reason of a failed job. So a change of it needs a new format version. */
-export function refusalOf(operation: TransactionOperation, status: string): string {
+export function refusalOf(operation: TransactionOperation, cause: OperationResult): string {
   const { type } = operation;
   const target = { publish: "topic", enqueue: "queue" }[type as string] ?? "key";
   const name: unknown = Reflect.get(operation, target);
-  return `tx.${type}(${format(name)}) was refused: ${PROBLEMS[status] ?? status}`;
+  const isFull = cause.status === "full" && isJobOperation(operation);
+  const problem = isFull ? fullQueueText(operation, cause) : PROBLEMS[cause.status];
+  return `tx.${type}(${format(name)}) was refused: ${problem ?? cause.status}`;
 }
 
 const PROBLEMS: Readonly<Record<string, string>> = {
@@ -90,7 +91,6 @@ const PROBLEMS: Readonly<Record<string, string>> = {
   "too-large": "the value would be too large",
   lost: "the lease has ended",
   overloaded: "too much belongs to the lease",
-  full: "too many jobs are waiting",
 };
 
 /** Executes operations in order. If one fails, undoes all of them. */

@@ -127,10 +127,8 @@ function valuesIn(item: string, field: Field): readonly number[] | undefined {
   const { min, max } = field;
   const [, first, last, step] = match;
   const from = first === undefined ? min : numberFrom(first, field);
-  // "1/2" means Monday, Wednesday and Friday, although 7 is another number for Sunday.
-  const end = field === WEEKDAY ? Math.max(from, 6) : max;
   const isSingle = first !== undefined && step === undefined;
-  let to = isSingle ? from : end;
+  let to = isSingle ? from : max;
   if (last !== undefined) to = numberFrom(last, field);
   if (field === WEEKDAY && to === 0 && from > 0) to = 7;
   const by = Number(step ?? 1);

@@ -1,12 +1,12 @@
 /** The operations that add jobs. Like an operation on a key, each is a command of its own or a part of a transaction. */
 
-import { integer, must, oneOf, optional } from "../../util/check-options.ts";
+import { format, integer, must, oneOf, optional } from "../../util/check-options.ts";
 import { fields } from "../../codec/rules.ts";
 import type { Fields } from "../../codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { MAX_KEY_TTL_MS } from "./keys.ts";
-import type { Bare } from "./results.ts";
+import type { Bare, OperationResult } from "./results.ts";
 import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";
 
 /** Maximum size of the data of a job in bytes, as JSON text in UTF-8. The recorded steps of a saga have the same limit. */
@@ -14,6 +14,9 @@ export const MAX_DATA_BYTES = 16_384;
 
 /** Maximum delay of a job in milliseconds: 100 years. */
 export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
+
+/** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
+export const MAX_WAITING = 100_000;
 
 /** All priorities, the highest first. */
 export const PRIORITIES = ["high", "normal", "low"] as const;
@@ -86,13 +89,28 @@ export const jobOperations = {
   /** Adds a job with this id to each queue that is subscribed to a topic. */
   publish: command({
     fields: { topic: queueRule, id: jobIdRule, data: dataRule, nonce },
-    result: resultOf<Bare<"ok" | "full">>(),
+    result: resultOf<Bare<"ok"> | (Bare<"full"> & { readonly queue: string })>(),
     whenDiskIsFull: "refuse",
   }),
 };
 
 export type JobOperation = CommandIn<typeof jobOperations>;
 export type EnqueueOperation = CommandIn<typeof jobOperations, "enqueue">;
+
+/** The queue or the topic to which an operation adds jobs. */
+export type JobTarget =
+  | Pick<EnqueueOperation, "type" | "queue">
+  | Pick<CommandIn<typeof jobOperations, "publish">, "type" | "topic">;
+
+/** Names the queue that has refused an operation with the status "full". The text is replicated as the reason of a failed job. */
+export function fullQueueText(operation: JobTarget, result: OperationResult): string {
+  const full = "is full, with 100,000 waiting and delayed jobs: start more workers for it";
+  if (operation.type === "enqueue")
+    return `the queue ${format(operation.queue)} ${full}, or empty it`;
+  const queue = format("queue" in result ? result.queue : undefined);
+  const subscriber = `the queue ${queue}, which is subscribed to the topic ${format(operation.topic)},`;
+  return `${subscriber} ${full}, empty it, or unsubscribe it`;
+}
 
 /** Returns whether this is an operation for jobs, and not one on a key. */
 export function isJobOperation(operation: { readonly type: string }): operation is JobOperation {

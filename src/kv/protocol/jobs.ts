@@ -258,6 +258,30 @@ export const jobCommands = {
     result: resultOf<Deletion>(),
     whenDiskIsFull: "accept",
   }),
+  /** Deletes waiting and delayed jobs in order of their ids. Each command reads at most 1,000, or about 1 MiB. */
+  "empty-queue": command({
+    fields: {
+      queue: queueRule,
+      /** Whether to delete jobs that are running or have progress, too. It is not undone then. */
+      withBegun: trueOrFalse,
+      /** The value of `next` in the result of the previous command. Default: all ids that the queue has now. */
+      after: optional(jobIdRule),
+      until: optional(jobIdRule),
+    },
+    result: resultOf<{
+      readonly status: "emptied";
+      readonly count: number;
+      readonly kept: number;
+      readonly next: Readonly<Record<"after" | "until", string>> | undefined;
+    }>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Deletes the settings, counters and finished jobs of a queue, and the queue itself unless it has workers, jobs or dead letters. */
+  "remove-queue": command({
+    fields: { queue: queueRule },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
   /** Subscribes a queue to a topic, or ends the subscription. The status is "full" if 100 queues are subscribed. */
   subscribe: command({
     fields: { topic: queueRule, queue: queueRule, isSubscribed: trueOrFalse },
@@ -323,6 +347,8 @@ export const jobQueries = {
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
   /** Asks for the schedules after a name, in order of their names. */
   schedules: { after: optional(queueRule), limit },
+  /** Asks for the subscriptions of the topics after a name, in order of these names. There are no more if the answer is empty. */
+  subscriptions: { after: optional(queueRule) },
 };
 
 export type QueryForJobs<Type extends keyof typeof jobQueries = keyof typeof jobQueries> = Variant<
@@ -415,6 +441,8 @@ export interface QueueStatus extends QueueSettings {
   readonly undone: number;
   /** Number of workers that can run further jobs. */
   readonly freeWorkers: number;
+  /** Number of all workers. */
+  readonly workers: number;
 }
 
 /** A job in any state. `data`, `report` and `result` are JSON texts. All times except `at` and `epoch` are cluster times in milliseconds. */
@@ -465,10 +493,17 @@ interface FoundJob {
   readonly since: number | undefined;
 }
 
+/** A queue that gets the messages of a topic. */
+export interface Subscription {
+  readonly topic: string;
+  readonly queue: string;
+}
+
 export type AnswerOfJobs =
   | ({ readonly type: "worker" } & WorkerNews)
   | ({ readonly type: "dead-letters" } & DeadLetterList)
   | { readonly type: "queues"; readonly queues: readonly QueueStatus[] }
   | ({ readonly type: "jobs" } & JobList)
   | ({ readonly type: "job" } & FoundJob)
+  | { readonly type: "subscriptions"; readonly subscriptions: readonly Subscription[] }
   | { readonly type: "schedules"; readonly schedules: readonly ScheduleStatus[] };

@@ -55,6 +55,8 @@ export interface KvOperationResult<Value = StoredValue> {
 interface KvJobResult {
   readonly status: StatusForJobs;
   readonly previous: undefined;
+  /** The queue that is full, if `publish` has the status "full". */
+  readonly queue?: string;
 }
 
 /** The result of an operation, which can be a part of a transaction. */

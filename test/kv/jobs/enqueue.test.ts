@@ -1,7 +1,8 @@
 /** Tests of the operations that add jobs, and of the commands for people. */
 
 import { expect, test } from "vitest";
-import { MAX_SUBSCRIPTIONS, MAX_WAITING } from "../../../src/kv/machine/jobs/jobs.ts";
+import { MAX_SUBSCRIPTIONS } from "../../../src/kv/machine/jobs/jobs.ts";
+import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
 import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
 import { QueueStore } from "../support/queue-store.ts";
 

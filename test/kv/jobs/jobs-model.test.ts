@@ -103,6 +103,17 @@ const action = fc.oneof(
     weight: 2,
     arbitrary: fc.record({ type: of("reschedule"), queue, id, delayMs: fc.constantFrom(0, 500) }),
   },
+  { weight: 1, arbitrary: fc.record({ type: of("remove-queue"), queue }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("empty-queue"),
+      queue,
+      withBegun: fc.boolean(),
+      after: option(id),
+      until: option(id),
+    }),
+  },
   { weight: 1, arbitrary: fc.record({ type: of("delete-job"), queue, id }) },
   { weight: 2, arbitrary: fc.record({ type: of("cancel-job"), queue, id }) },
   {

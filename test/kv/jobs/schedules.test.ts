@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { FORMAT_VERSION } from "../../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { MAX_WAITING } from "../../../src/kv/machine/jobs/jobs.ts";
+import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
 import type { SetScheduleCommand } from "../../../src/kv/protocol/schedules.ts";
 import { MAX_SCHEDULES } from "../../../src/kv/machine/jobs/schedules.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";

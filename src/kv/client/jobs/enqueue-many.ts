@@ -9,7 +9,7 @@ import { encodeCommand } from "../../protocol/commands.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { jobOperation, jobRules } from "../../protocol/new-jobs.ts";
 import type { JobIds, JobOptions } from "../../protocol/new-jobs.ts";
-import { refusalError } from "../calls.ts";
+import { fullQueueError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 
 /** A job for `enqueueMany`. */
@@ -50,7 +50,8 @@ export async function enqueueMany(
     for (const then of partsOf(queue, jobs, ids)) {
       const command = { type: "transaction", when: [], then, else: [] } as const;
       const { index, result } = await calls.call(command, options);
-      if (result.status === "aborted") throw refusalError("full");
+      if (result.status === "aborted")
+        throw fullQueueError({ type: "enqueue", queue }, result.cause);
       for (const [at, { id }] of then.entries()) {
         const status = result.results[at]?.status === "updated" ? "updated" : "added";
         added.push({ id, index, status });

@@ -21,7 +21,7 @@ import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol
 import { dataIn } from "../../protocol/plain-data.ts";
 import { loopOf } from "../event-loop.ts";
 import { Events } from "../events.ts";
-import { refusalError } from "../calls.ts";
+import { fullQueueError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
@@ -37,6 +37,8 @@ import { enqueueMany } from "./enqueue-many.ts";
 import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
 import { JobLookups } from "./lookups.ts";
 import type { KvJobInfo, KvJobPage, ListJobsOptions } from "./lookups.ts";
+import { emptyQueue, endSources } from "./removal.ts";
+import type { KvEmptied } from "./removal.ts";
 import { Worker } from "./worker.ts";
 
 /** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
@@ -215,7 +217,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
     const { signal, timeoutMs } = options;
     const command = jobOperation(operation, this.#ids);
     const { index, result } = await this.#calls.call(command, { signal, timeoutMs });
-    if (result.status === "full") throw refusalError(result.status);
+    if (result.status === "full") throw fullQueueError(command, result);
     return { id: command.id, index, status: result.status };
   }
 
@@ -400,6 +402,34 @@ export class KvQueue<Data = unknown, Result = unknown> {
     return result.status !== "not-found";
   }
 
+  /**
+   * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and sagas that have started a step remain. Jobs that are added
+   * during the call can remain, too. Workers go on meanwhile, unless the queue is paused.
+   *
+   * The time limit is for each 1,000 jobs, or 1 MiB. If the call rejects, some may be deleted already.
+   */
+  empty(options?: CallOptions): Promise<KvEmptied> {
+    return emptyQueue(this.#calls, this.name, false, options);
+  }
+
+  /**
+   * Deletes the queue with all its jobs, dead letters, finished jobs, settings, subscriptions and schedules. The signals of running jobs
+   * abort, and sagas are not undone. Returns false if there was nothing to delete.
+   *
+   * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The time limit is for each of
+   * several steps. If the call rejects, the queue can be paused and partly deleted: call it again.
+   */
+  async remove(options?: CallOptions): Promise<boolean> {
+    const queue = this.name;
+    // Otherwise, waiting jobs would start in the places of those that are deleted.
+    await this.#calls.call({ type: "pause-queue", queue, isPaused: true }, options);
+    const hadSources = await endSources(this.#calls, queue, options);
+    await emptyQueue(this.#calls, queue, true, options);
+    await this.deleteDeadLetters({ ...options, sagas: true });
+    const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
+    return hadSources || result.status === "ok";
+  }
+
   async #pause(isPaused: boolean, options: CallOptions | undefined): Promise<void> {
     const command = { type: "pause-queue", queue: this.name, isPaused } as const;
     const { result } = await this.#calls.call(command, options);
@@ -487,7 +517,7 @@ export class KvTopic<Data = unknown> {
     const { id, ...rest } = options;
     const command = jobOperation({ type: "publish", topic: this.name, data, id }, this.#ids);
     const { index, result } = await this.#calls.call(command, rest);
-    if (result.status === "full") throw refusalError(result.status);
+    if (result.status === "full") throw fullQueueError(command, result);
     return { id: command.id, index };
   }
 
@@ -496,6 +526,10 @@ export class KvTopic<Data = unknown> {
     const command = { type: "subscribe", topic: this.name, queue, isSubscribed } as const;
     const { result } = await this.#calls.call(command, options);
     if (result.status !== "full") return;
-    throw rejection("RAFT_INVALID_OPTION", `the topic ${format(this.name)} already has 100 queues`);
+    const text = `the topic ${format(this.name)} already has 100 queues`;
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `${text}: unsubscribe one to make room for ${format(queue)}`,
+    );
   }
 }

@@ -1,8 +1,15 @@
 /** Answers the queries for jobs. */
 
+import type { Table } from "../../../interfaces/tables.ts";
 import { Wait } from "../../../interfaces/waiting.ts";
 import type { Topics } from "../../../interfaces/waiting.ts";
-import type { AnswerOfJobs, ClaimedJob, QueryForJobs, QueueStatus } from "../../protocol/jobs.ts";
+import type {
+  AnswerOfJobs,
+  ClaimedJob,
+  QueryForJobs,
+  QueueStatus,
+  Subscription,
+} from "../../protocol/jobs.ts";
 import type { Leases } from "../leases.ts";
 import { lengthOfJob, MAX_ANSWER_LENGTH } from "./dead-letters.ts";
 import type { DeadLetters } from "./dead-letters.ts";
@@ -12,17 +19,22 @@ import { keyOfJob, keyOfWorker } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 import { limitsFor } from "./settings.ts";
 
+/** The queues that are subscribed to each topic. */
+type Subscribers = Table<readonly string[]>;
+
 export class JobAnswers {
   readonly #records: JobRecords;
   readonly #deadLetters: DeadLetters;
   readonly #lookups: JobLookups;
+  readonly #subscribers: Subscribers;
   readonly #topics: Topics;
 
   /** `topics` must learn of each worker that gets a job or is removed, and of each queue with a new dead letter. */
-  constructor(state: JobsState, leases: Leases, topics: Topics) {
+  constructor(state: JobsState & { readonly topics: Subscribers }, leases: Leases, topics: Topics) {
     this.#records = state.records;
     this.#deadLetters = state.deadLetters;
     this.#lookups = new JobLookups(state, leases, topics);
+    this.#subscribers = state.topics;
     this.#topics = topics;
   }
 
@@ -42,6 +54,8 @@ export class JobAnswers {
           .list(query, deaths)
           .then((list) => ({ type: "dead-letters", ...list }));
       }
+      case "subscriptions":
+        return this.#listSubscriptions(query);
       case "queues":
         return this.#listQueues(query).then((queues) => ({ type: "queues", queues }));
       case "jobs":
@@ -94,6 +108,20 @@ export class JobAnswers {
     return claimed;
   }
 
+  async #listSubscriptions({ after }: QueryForJobs<"subscriptions">): Promise<AnswerOfJobs> {
+    const subscriptions: Subscription[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    let length = 0;
+    for await (const [topic, queues] of this.#subscribers.range({ start })) {
+      for (const queue of queues) {
+        subscriptions.push({ topic, queue });
+        length += topic.length + queue.length;
+      }
+      if (subscriptions.length >= 1_000 || length >= MAX_ANSWER_LENGTH) break;
+    }
+    return { type: "subscriptions", subscriptions };
+  }
+
   async #listQueues({
     after,
     limit,
@@ -121,5 +149,14 @@ function statusOf(queue: Readonly<Queue>): QueueStatus {
   const counts = { waiting, delayed, running, dead, finished, undone, freeWorkers: free.length };
   const settings = { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs };
   const { keepJobs, keepBytes, keepMs } = queue;
-  return { name, isPaused, ...counts, ...settings, keepJobs, keepBytes, keepMs };
+  return {
+    name,
+    isPaused,
+    workers: queue.workers,
+    ...counts,
+    ...settings,
+    keepJobs,
+    keepBytes,
+    keepMs,
+  };
 }

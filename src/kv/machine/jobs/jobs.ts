@@ -5,6 +5,7 @@
 
 import type { Table } from "../../../interfaces/tables.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import { MAX_WAITING } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { ADDED, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
@@ -25,12 +26,11 @@ import { onFailure, onSuccess, retryDelay } from "./pace.ts";
 import { contentOf, JobRecords, keyOfJob, keyOfWorker, newJob, newQueue } from "./records.ts";
 import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
 import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
+import { QueueRemoval } from "./removal.ts";
 import { changeSettings, limitsFor } from "./settings.ts";
+import { QueueWarnings } from "./warnings.ts";
 import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
-
-/** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
-export const MAX_WAITING = 100_000;
 
 /** Maximum number of queues that are subscribed to a topic. */
 export const MAX_SUBSCRIPTIONS = 100;
@@ -56,12 +56,14 @@ export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
+  readonly warnings: QueueWarnings;
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
   readonly #successors: Table<Successor>;
   /** The names of the queues that are subscribed to each topic. */
-  readonly #topics: Table<readonly string[]>;
+  readonly topics: Table<readonly string[]>;
   readonly #backlog: Backlog;
+  readonly #removal: QueueRemoval;
   readonly #workers: Workers;
   readonly #leases: Leases;
   readonly #onEnd: (jobKey: string) => void;
@@ -77,15 +79,17 @@ export class Jobs {
     onDeath: (queue: string) => void,
   ) {
     this.records = new JobRecords(tables);
+    this.warnings = new QueueWarnings(this.records.queues);
     this.deadLetters = new DeadLetters(tables);
     this.finished = new FinishedJobs(tables);
     this.#successors = tables.table("job-successors", plainCodec());
-    this.#topics = tables.table("topics", plainCodec());
+    this.topics = tables.table("topics", plainCodec());
     this.appointments = new Deadlines(tables, "appointments");
     this.#backlog = new Backlog(this.records, deadlines, this.appointments);
     const context = { records: this.records, backlog: this.#backlog, deadlines, leases };
     this.#workers = new Workers(context, onChange);
     this.#onEnd = onChange;
+    this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
     this.#onDeath = onDeath;
   }
@@ -140,6 +144,16 @@ export class Jobs {
       reschedule: (command, moment) => this.#reschedule(command, moment),
       "delete-job": (command, moment) => this.#delete(command, moment),
       "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
+      "empty-queue": (command, moment) =>
+        this.#removal.empty(command, (jobKey, isWhole) => {
+          if (isWhole) this.withdraw(jobKey, "deleted", moment);
+          else this.#deleteSuccessor(this.#openQueue(command.queue, moment), jobKey);
+        }),
+      "remove-queue": ({ queue }) => {
+        this.#touched.add(queue);
+        this.finished.clear(queue);
+        return this.#removal.remove(queue);
+      },
       subscribe: (command) => this.#subscribe(command),
     };
   }
@@ -157,11 +171,7 @@ export class Jobs {
     const job = this.records.jobs.open(jobKey);
     if (job === undefined) return false;
     const queue = this.#openQueue(job.queue, moment);
-    if (job.hasSuccessor) {
-      job.hasSuccessor = false;
-      this.#successors.delete(jobKey);
-      queue.waiting -= 1;
-    }
+    this.#deleteSuccessor(queue, jobKey);
     if (how === "cancelled" && job.isUndoing) return true;
     if (job.worker !== undefined && job.withdrawal === undefined)
       this.#workers.abort(job.worker, jobKey);
@@ -169,6 +179,13 @@ export class Jobs {
     if (job.worker !== undefined) return true;
     this.#backlog.remove(queue, jobKey, job);
     return this.#endWithdrawn({ queue, jobKey }, moment);
+  }
+
+  #deleteSuccessor(queue: Queue, jobKey: string): void {
+    if (!this.records.jobs.read(jobKey).hasSuccessor) return;
+    this.records.jobs.linked(jobKey).hasSuccessor = false;
+    this.#successors.delete(jobKey);
+    queue.waiting -= 1;
   }
 
   /** Ends a job that is in no list, if it was cancelled or deleted. Returns whether it was. */
@@ -211,6 +228,7 @@ export class Jobs {
     for (const name of this.#touched) {
       // A queue does not exist if the transaction that has created it was undone.
       const queue = this.records.queues.open(name);
+      this.warnings.onChange(name, queue);
       if (queue === undefined) continue;
       this.#workers.assign(queue, time);
       this.finished.trim(queue, time);
@@ -224,13 +242,15 @@ export class Jobs {
     const found = this.records.queues.open(name);
     if (found !== undefined) return found;
     const queue = newQueue(name, time);
+    queue.deaths = this.#removal.deaths;
     this.records.queues.add(name, queue);
     return queue;
   }
 
   #publish({ topic, id, data, nonce }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
-    const queues = this.#topics.get(topic) ?? [];
-    if (queues.some((name) => isFull(this.records.queues.get(name)))) return FULL;
+    const queues = this.topics.get(topic) ?? [];
+    const full = queues.find((name) => isFull(this.records.queues.get(name)));
+    if (full !== undefined) return { ...FULL, queue: full };
     for (const queue of queues) this.#enqueue({ queue, id, data, nonce }, moment);
     return OK;
   }
@@ -479,11 +499,11 @@ export class Jobs {
   }
 
   #subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">): ResultOf<"subscribe"> {
-    const others = (this.#topics.get(topic) ?? []).filter((name) => name !== queue);
+    const others = (this.topics.get(topic) ?? []).filter((name) => name !== queue);
     if (isSubscribed && others.length >= MAX_SUBSCRIPTIONS) return FULL;
     const queues = isSubscribed ? [...others, queue] : others;
-    if (queues.length > 0) this.#topics.set(topic, queues);
-    else this.#topics.delete(topic);
+    if (queues.length > 0) this.topics.set(topic, queues);
+    else this.topics.delete(topic);
     return OK;
   }
 }

@@ -14,7 +14,7 @@ type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
 const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
 
-/** A queue. It exists from the first command that names it. */
+/** A queue. It exists from the first command that names it, until it is removed. */
 export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   /** For each priority, the jobs that can start now. */
   readonly ready: readonly Level[];
@@ -24,7 +24,7 @@ export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   order: number;
   /** The highest id that a job of this queue had. */
   highestId: string;
-  /** Number of jobs that became dead letters since the queue exists. */
+  /** The position of the latest dead letter. It rises by one with each job that dies. */
   deaths: number;
   /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
   wakeAt: number;
@@ -178,6 +178,7 @@ export function newQueue(name: string, time: number): Queue {
     undone: 0,
     ready: PRIORITIES.map(() => ({ ...NO_RECORDS, turn: 0, groups: { ...NO_RECORDS }, turns: 0 })),
     free: [],
+    workers: 0,
     order: 0,
     highestId: "",
     deaths: 0,

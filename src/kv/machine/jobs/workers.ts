@@ -53,6 +53,7 @@ export class Workers {
       if (attached !== "ok") return REFUSALS[attached];
       const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
       this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0, isAway: false });
+      this.#records.queues.linked(queue).workers += 1;
     } else if (known.queue !== queue) return REFUSED;
     this.#onChange(workerKey, this.#change(workerKey, { concurrency }));
     return OK;
@@ -66,6 +67,7 @@ export class Workers {
     this.#change(workerKey, { concurrency: 0 });
     const released = worker.jobs.slice().map((jobKey) => this.release(workerKey, jobKey));
     this.#records.workers.delete(workerKey);
+    this.#records.queues.linked(worker.queue).workers -= 1;
     this.#context.leases.detach(id.lease, "worker", String(id.request));
     this.#onChange(workerKey);
     return released;
