@@ -79,6 +79,8 @@ export class JobsWorkload implements Workload<ClientOperation> {
   readonly #stopping = new AbortController();
   /** Number of times that workers can still die or be paused in this run. */
   #interruptions: number;
+  /** Number of calls of the handler for each queue and id. */
+  readonly #runs = new Map<string, number>();
   /** Number of processes so far. */
   #processes = 0;
   /** Number of calls of the workload that have not ended. */
@@ -236,7 +238,11 @@ export class JobsWorkload implements Workload<ClientOperation> {
   ): Promise<unknown> {
     const call = `${queue} with ${valueText(job.data)} (attempt ${job.attempt})`;
     const end = this.#record(process, call);
-    const random = this.#rng(`attempt ${job.attempt} of ${queue}/${job.id}`);
+    // `job.attempt` can repeat, for example after `retryAfter`. The random numbers must not.
+    const name = `${queue}/${job.id}`;
+    const run = (this.#runs.get(name) ?? 0) + 1;
+    this.#runs.set(name, run);
+    const random = this.#rng(`attempt ${run} of ${name}`);
     const fate = this.#fateOfWorker(random);
     const interrupter = this.#interrupter(process, random, () => fate, call);
     let answer = RETURNED;

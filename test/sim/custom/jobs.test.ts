@@ -186,3 +186,21 @@ test("simulate refuses jobs without handlers, and jobs together with a machine",
   ] as const)
     await expect(simulate(options as unknown as SimulateStoreOptions)).rejects.toThrow(text);
 });
+
+test("a handler that calls retryAfter by chance gets other random numbers the next time, so its job ends", async () => {
+  const draws: number[] = [];
+  await simulate({
+    ...SHORT,
+    seed: 1,
+    model: () => new Bank(),
+    jobs: {
+      invoice(job, _, { random }) {
+        draws.push(random.below(2));
+        if (draws.at(-1) === 0) job.retryAfter(100);
+      },
+    },
+    workload: queued,
+  });
+  expect(draws).toContain(0);
+  expect(draws.length).toBeLessThan(200);
+});
