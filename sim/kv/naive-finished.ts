@@ -1,12 +1,17 @@
 /** A simple model of the finished jobs that queues keep: one array, the oldest first. */
 
 import type { Moment } from "../../src/kv/machine/moment.ts";
-import type { FinishedState, JobStatus, QueueSettings } from "../../src/kv/protocol/jobs.ts";
+import type {
+  FinishedState,
+  JobStatus,
+  QueueSettings,
+  SagaPosition,
+} from "../../src/kv/protocol/jobs.ts";
 
 type Named = { readonly queue: string; readonly id: string };
 type Shown = Named &
-  Pick<JobStatus, "data" | "key" | "attempt" | "error"> &
-  Partial<Pick<JobStatus, "report">>;
+  Pick<JobStatus, "data" | "key" | "group" | "attempt" | "error"> &
+  Partial<Pick<JobStatus, "report">> & { readonly saga?: SagaPosition | undefined };
 type Result = Pick<JobStatus, "result" | "resultProblem">;
 type Kept = Shown & Result & Pick<JobStatus, "state" | "time">;
 
@@ -14,10 +19,11 @@ export class NaiveFinished {
   jobs: readonly Kept[] = [];
 
   add(job: Shown, state: FinishedState, { time }: Moment, end: Result = {}): void {
-    const { queue, id, data, key, attempt, report, error } = job;
+    const { queue, id, data, key, group, attempt, report } = job;
+    const error = job.saga?.cause ?? job.error;
     const { result, resultProblem } = end;
     this.delete(job);
-    const texts = { data, key, report, error, result, resultProblem };
+    const texts = { data, key, group, report, error, result, resultProblem };
     this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts }];
   }
 
@@ -42,6 +48,6 @@ export class NaiveFinished {
   }
 }
 
-function bytesOf({ id, data, key, report, result, resultProblem, error }: Kept): number {
-  return Buffer.byteLength([id, data, key, report, result, resultProblem, error].join(""));
+function bytesOf({ id, data, key, group, report, result, resultProblem, error }: Kept): number {
+  return Buffer.byteLength([id, data, key, group, report, result, resultProblem, error].join(""));
 }

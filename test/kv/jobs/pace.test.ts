@@ -53,6 +53,16 @@ test("store rule 81: jobs of a group run in parallel, and a redriven job keeps i
   expect(await runJobs(store, 3)).toEqual(["x0", "b1", "x1"]);
 });
 
+test("store rule 81: the last enqueue of an id sets its group, and the job shows it until after its end", async () => {
+  const store = new QueueStore();
+  for (const id of ["a", "b", "c"]) await store.enqueue(id, { group: "old" });
+  await store.enqueue("c", { group: "new" });
+  const query = { type: "job", queue: "q", id: "c" } as const;
+  expect((await store.query(query)).job).toMatchObject({ state: "waiting", group: "new" });
+  expect(await runJobs(store, 3)).toEqual(["a", "c", "b"]);
+  expect((await store.query(query)).job).toMatchObject({ state: "done", group: "new" });
+});
+
 test("store rule 81: a group leaves no record when its last ready job has started or was deleted", async () => {
   const store = new QueueStore();
   const hasGroup = async (): Promise<boolean> => {

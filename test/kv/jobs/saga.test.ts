@@ -299,16 +299,16 @@ test("store rule 85 and store rule 86: a step can fail for good, and the saga sa
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(steps).toEqual(["flight", "hotel", "undo hotel", "undo flight"]);
-  const cause = 'the step "hotel" has failed: no rooms';
+  const cause = 'the saga stopped at the step "hotel": no rooms';
   expect(jobs.deadLetters.latest("q", "a")?.reason).toBe(
-    `the undo of the step "flight" has failed: no refund; the saga is undone because ${cause}`,
+    `${cause}; then the undo of the step "flight" failed: no refund`,
   );
   isFixed = true;
   await members.execute((moment) =>
     members.store.executeForJobs({ type: "redrive", queue: "q", id: undefined }, moment),
   );
   await clock.advance(1_000);
-  expect(await world.counts()).toEqual({ undone: 1 });
+  expect(jobs.finished.get("q\0a")).toMatchObject({ state: "undone", error: cause });
 });
 
 test("a result that is not plain data or too large fails the attempt, and the reason names the step", async () => {

@@ -27,7 +27,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly result: Result | undefined;
   /** Says why `result` is missing, if this value was too large or not plain data. */
   readonly resultProblem: string | undefined;
-  /** The reason of the last failure, even if a later attempt has succeeded. */
+  /** The reason of the last failure, even if a later attempt has succeeded. For a saga that was undone: at which step it stopped, and why. */
   readonly error: string | undefined;
   /** When the job was added or redriven. `undefined` for a dead letter. All times are estimates: they depend on wall clocks. */
   readonly addedAt: Date | undefined;

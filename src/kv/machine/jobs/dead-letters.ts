@@ -166,9 +166,10 @@ export function lengthOfJob({
   id,
   data,
   key = "",
+  group = "",
   progress = "",
-}: Pick<DeadLetter, "id" | "data" | "key" | "progress">): number {
-  return id.length + data.length + key.length + progress.length;
+}: Pick<DeadLetter, "id" | "data" | "key" | "group" | "progress">): number {
+  return id.length + data.length + key.length + group.length + progress.length;
 }
 
 function letterKey(queue: string, number: number): string {

@@ -83,17 +83,17 @@ export class FinishedJobs {
   add(
     jobKey: string,
     job: Readonly<Job>,
-    { state, result, resultProblem, error = job.error }: Ending,
+    { state, result, resultProblem, error = job.saga?.cause ?? job.error }: Ending,
     { time }: Moment,
     holder?: LeaseHolder,
   ): void {
-    const { id, data, key, report } = job;
+    const { id, data, key, group, report } = job;
     const list = this.#openList(job.queue);
     // Most ids rise, so there is usually no need to search the database.
     if (id > list.highestId) list.highestId = id;
     else this.delete(job.queue, jobKey);
     let bytes = 0;
-    for (const text of [id, data, key, report, result, resultProblem, error])
+    for (const text of [id, data, key, group, report, result, resultProblem, error])
       if (text !== undefined) bytes += Buffer.byteLength(text);
     list.count += 1;
     list.bytes += bytes;
@@ -104,7 +104,7 @@ export class FinishedJobs {
       state,
       data,
       key,
-      group: job.group,
+      group,
       priority: job.priority,
       attempt: job.attempt,
       report,

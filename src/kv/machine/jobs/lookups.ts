@@ -106,24 +106,24 @@ export class JobLookups {
   }
 
   #statusOf(job: Readonly<Job>): JobStatus {
-    const { id, data, state, time, at, key, priority, attempt, worker, report, error } = job;
+    const { id, data, state, time, at, key, group, priority, attempt, worker, report, error } = job;
     const isWaiting = state === "ready" || state === "blocked";
     const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
     const { host, process, epoch } = lease ?? {};
     const times = { time, at, addedAt: job.addedAt, epoch };
-    const rest = { key, group: job.group, priority, attempt, report, error, host, process };
+    const rest = { key, group, priority, attempt, report, error, host, process };
     return { id, state: isWaiting ? "waiting" : state, data, ...times, ...rest };
   }
 }
 
 function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
-  const { id, data, key, priority, attempt, report, reason: error, diedAt } = letter;
+  const { id, data, key, group, priority, attempt, report, reason: error, diedAt } = letter;
   return {
     id,
     state: "dead",
     data,
     key,
-    group: letter.group,
+    group,
     priority,
     attempt,
     report,
@@ -134,8 +134,8 @@ function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
 }
 
 function lengthOfStatus(job: JobStatus): number {
-  const { id, data, key, report, result, resultProblem, error } = job;
-  const texts = [id, data, key, report, result, resultProblem, error];
+  const { id, data, key, group, report, result, resultProblem, error } = job;
+  const texts = [id, data, key, group, report, result, resultProblem, error];
   return texts.reduce((sum, text = "") => sum + text.length, 0);
 }
 

@@ -9,18 +9,16 @@ export function enterStep(job: Job, step: string | undefined): void {
   job.attempt = 1;
 }
 
-/** Notes the failure because of which the steps of a job are undone. */
+/** Notes why the steps of a job are undone: one has failed, or the job was cancelled. */
 export function noteCause(job: Job, reason: string): void {
   if (job.saga === undefined) return;
   const { step } = job.saga;
-  job.saga = { step, cause: `the step "${step}" has failed: ${reason}` };
+  job.saga = { step, cause: `the saga stopped at the step "${step}": ${reason}` };
 }
 
 /** Returns the reason of the dead letter if the last attempt of a job has failed. */
 export function reasonOfDeath({ saga }: Readonly<Job>, reason: string): string {
   if (saga === undefined) return reason;
-  const failure = `the undo of the step "${saga.step}" has failed: ${reason}`;
-  return saga.cause === undefined
-    ? failure
-    : `${failure}; the saga is undone because ${saga.cause}`;
+  const failure = `the undo of the step "${saga.step}" failed: ${reason}`;
+  return saga.cause === undefined ? failure : `${saga.cause}; then ${failure}`;
 }
