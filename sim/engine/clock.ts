@@ -73,6 +73,8 @@ export class SimClock implements Clock {
   readonly #actor: Actor;
   readonly #rng: Rng;
   readonly #armed = new Set<Armed>();
+  /** The time of this clock in microseconds at which the last blocking code has ended. */
+  #blockedUntilUs = -Infinity;
 
   constructor(scheduler: Scheduler, oscillator: Oscillator, actor: Actor, rng: Rng) {
     this.#scheduler = scheduler;
@@ -87,7 +89,18 @@ export class SimClock implements Clock {
   }
 
   now(): number {
-    return this.#oscillator.localUs / 1000;
+    return this.#localUs / 1000;
+  }
+
+  /** Simulates code that blocks the event loop: the rest of this event sees a later time, and all other events wait until then. */
+  block(durationMs: number): void {
+    this.#blockedUntilUs = this.#localUs + Math.ceil(durationMs * 1000);
+    const endUs = this.#scheduler.nowUs + this.#oscillator.untilUs(this.#blockedUntilUs);
+    this.#actor.gateUs = Math.max(this.#actor.gateUs, endUs);
+  }
+
+  get #localUs(): number {
+    return Math.max(this.#oscillator.localUs, this.#blockedUntilUs);
   }
 
   wallTime(): number {
@@ -95,7 +108,7 @@ export class SimClock implements Clock {
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
-    const dueUs = this.#oscillator.localUs + Math.ceil(Math.max(0, delayMs) * 1000);
+    const dueUs = this.#localUs + Math.ceil(Math.max(0, delayMs) * 1000);
     const armed: Armed = { dueUs, callback, event: undefined };
     this.#armed.add(armed);
     this.#arm(armed);

@@ -8,6 +8,7 @@ import type { Application } from "../cluster/application.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";
 import { ledgerOptions } from "./ledger.ts";
+import { withDeliveries } from "./claim-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { steadyClocksOf } from "./wall-clocks.ts";
 import { KvWorkload } from "./workload.ts";
@@ -24,7 +25,9 @@ export function kvApplicationOf(
   return {
     member: ({ slot, clock, store }) => {
       const tables = store === undefined ? memoryTables() : durableTables(store, clock);
-      return storeOfBuild(formatVersionOf(slot), { clock, tables, ...ledgerOptions(slot, clock) });
+      return withDeliveries(
+        storeOfBuild(formatVersionOf(slot), { clock, tables, ...ledgerOptions(slot, clock) }),
+      );
     },
     workload: (world) => new KvWorkload(world),
     checks: (ghost, schedule) =>

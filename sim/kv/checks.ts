@@ -5,6 +5,7 @@ import type { LogIndex } from "../../src/core/types.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { checkWitness } from "../history/witness.ts";
+import { ClaimChecks } from "./claim-checks.ts";
 import { ClientChecks } from "./client-checks.ts";
 import { JobChecks } from "./job-checks.ts";
 import { LeaseChecks } from "./lease-checks.ts";
@@ -20,6 +21,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #clients: ClientChecks;
   readonly #leases: LeaseChecks;
   readonly #jobs: JobChecks;
+  readonly #claims: ClaimChecks;
   readonly #programs: ProgramChecks;
   readonly #ledger: LedgerChecks;
   readonly #hasSimilarClocks: boolean;
@@ -33,6 +35,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#clients = new ClientChecks(ghost, this.#machines);
     this.#leases = new LeaseChecks(ghost);
     this.#jobs = new JobChecks(ghost, this.#machines);
+    this.#claims = new ClaimChecks(ghost, this.#machines);
     this.#programs = new ProgramChecks(ghost, this.#machines, hasSimilarClocks);
     this.#ledger = new LedgerChecks(ghost, this.#machines);
     this.#hasSimilarClocks = hasSimilarClocks;
@@ -53,7 +56,8 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     if (problem !== undefined) this.#ghost.report("S48", problem, undefined);
   }
 
-  onApplied(view: NodeView, { commands, results }: AppliedBatch): void {
+  onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
+    this.#claims.onObserved(observed);
     this.#machines.onApplied(view, commands, results);
   }
 
@@ -70,6 +74,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#clients.onReturn(operation);
     this.#leases.onReturn(operation);
     this.#programs.onReturn(operation);
+    this.#claims.onReturn(operation);
     this.#ledger.onReturn(operation);
     if (this.#hasSimilarClocks) this.#jobs.checkClaim(operation);
   }

@@ -1,7 +1,6 @@
 /** Connects clients of the store, each in a simulated process of its own. */
 
 import type { ClientOptions } from "../../src/client/options.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
 import { silentLogger } from "../../src/interfaces/logger.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
@@ -18,7 +17,7 @@ import type { Handles } from "./process.ts";
 export interface ClientProcess extends Handles {
   readonly number: number;
   readonly actor: Actor;
-  readonly clock: Clock;
+  readonly clock: SimClock;
   readonly kv: KvClient;
   /** For random commands, most of which a `KvClient` only sends as a part of other calls. */
   readonly calls: AwkwardCalls;

@@ -3,7 +3,7 @@
  * state at its index, including the client sessions.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
+import type { Entry, LogIndex } from "../../src/core/types.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import { goldenCommand } from "./to-history.ts";
@@ -25,6 +25,8 @@ export class MachineChecks {
   readonly model: Model = new Model();
   readonly once: OnceChecks;
   readonly readings: Readings;
+  /** Called after the model has applied an entry. */
+  readonly listeners: ((entry: Entry) => void)[] = [];
   readonly #ghost: Ghost;
   readonly #limits = new QueueLimits();
   /** The model's result for the command at each index. */
@@ -56,6 +58,7 @@ export class MachineChecks {
       const problem = this.#limits.problemIn(model.store.jobs);
       if (problem !== undefined) this.#ghost.report("S35", problem, undefined);
       if (this.readings.at(next.entry.index)?.command?.type === "clock") this.#checkSchedules();
+      for (const listener of this.listeners) listener(next.entry);
       if (next.entry.index % CHECKPOINT_EVERY === 0) this.#checkpoints.push(model.clone());
     }
   }

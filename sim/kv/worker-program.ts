@@ -9,6 +9,7 @@ import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
+import { workStubbornly } from "./stubborn-program.ts";
 import { pause } from "../../src/util/scope.ts";
 
 /** Time limit of each call in milliseconds. */
@@ -39,6 +40,7 @@ export function orderOf(key: string): string {
 /** Adds jobs, and runs a worker for a while. */
 export async function* work(process: Process): AsyncGenerator<Step, Step> {
   const { queue, clock, rng, kill, freeze, ending } = process;
+  if (rng.chance(300_000)) return yield* workStubbornly(process);
   await queue.configure(SETTINGS, { timeoutMs: CALL_MS });
   const added = await Promise.allSettled(
     Array.from({ length: 6 }, () => {

@@ -1,0 +1,75 @@
+/**
+ * A worker whose handlers behave badly, but within the rules: some block the event loop for less than a third of the lease, and others ignore
+ * their signal for less than `graceMs`. Meanwhile their jobs time out, and are cancelled or deleted.
+ */
+
+import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
+import { pause } from "../../src/util/scope.ts";
+import { broken, LEASE_TTL_MS, says } from "./process.ts";
+import type { Process, Step } from "./process.ts";
+
+/** All times are in milliseconds. */
+const BLOCK_MS = 0.3 * LEASE_TTL_MS;
+const MAX_IGNORING_MS = 2000;
+const GRACE_MS = 2500;
+
+const CALL = { timeoutMs: 2000 };
+const SETTINGS = { maxAttempts: 2, backoff: { baseMs: 50, maxMs: 50 }, timeoutMs: 300 };
+const IDS = ["a", "b", "c", "d", "e", "f"];
+
+/** A job without a key blocks. */
+interface Data {
+  readonly key?: string | undefined;
+}
+
+export async function* workStubbornly(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, ending } = process;
+  const queue = store.queue<Data>("stubborn");
+  const key = rng.chance(400_000) ? undefined : "k";
+  await queue.configure(SETTINGS, CALL);
+  await Promise.allSettled(IDS.map((id) => queue.enqueue({ key }, { id, key, ...CALL })));
+  yield says("has added jobs with stubborn handlers");
+
+  const stopping = new AbortController();
+  const limits = { concurrency: IDS.length, graceMs: GRACE_MS, signal: stopping.signal };
+  const ended = queue.work(handlerOf(process), limits).catch(() => undefined);
+  for (const id of IDS) {
+    await pause(clock, rng.below(800), ending);
+    if (ending.aborted || rng.chance(500_000)) continue;
+    await queue[rng.pick(["cancel", "delete"] as const)](id, CALL).catch(() => undefined);
+  }
+  stopping.abort();
+  await ended;
+  return says("ends");
+}
+
+function handlerOf(process: Process): JobHandler<Data> {
+  const { store, clock, rng, note, liveLeases } = process;
+  const block = blockerOf(process);
+  const readsFirst = rng.chance(500_000);
+  return async (job) => {
+    const { id, data } = job;
+    if (data.key === undefined) {
+      if (readsFirst) await store.get("nothing", CALL);
+      if (!job.signal.aborted) block();
+      return;
+    }
+    const handler = { key: data.key, leases: liveLeases() };
+    note({ ...says(`begins the handler of ${id}`), begins: handler });
+    await pause(clock, rng.below(MAX_IGNORING_MS));
+    note({ ...says(`ends the handler of ${id}`), ends: handler });
+  };
+}
+
+/** Returns a function that blocks the process for a short time. It reports if several such pieces in a row cost the lease (S50). */
+function blockerOf({ clock, block, note, liveLeases }: Process): () => void {
+  let pieces = 0;
+  return () => {
+    const hadLease = liveLeases().length > 0;
+    block(BLOCK_MS);
+    pieces += 1;
+    clock.setTimer(0, () => (pieces = 0));
+    if (pieces > 1 && hadLease && liveLeases().length === 0)
+      note(broken("S50", `loses its lease: ${pieces} pieces of ${BLOCK_MS} ms ran as one block`));
+  };
+}
