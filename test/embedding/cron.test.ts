@@ -190,7 +190,7 @@ test("cron throws at once if an argument is invalid or the name is in use", asyn
   void db.cron("used", EVERY_MINUTE, note, { signal: stopping.signal });
   const calls: Record<string, () => unknown> = {
     "the name of a cron job must be": () => db.cron("", EVERY_MINUTE, note),
-    "the cron expression must have five fields": () => db.cron("a", "* * * * * *", note),
+    "the cron expression must have five fields": () => db.cron("a", "* * * *", note),
     'the field "hour" of the cron expression': () => db.cron("a", "0 24 * * *", note),
     "the handler must be": () => db.cron("a", EVERY_MINUTE, undefined as never),
     "timeZone must be": () => db.cron("a", EVERY_MINUTE, note, { timeZone: "Berlin" }),
@@ -229,4 +229,13 @@ test("cron and work wait while no member answers and while the cluster is not fo
   await clock.settle(Promise.all([db.close(), ...calls]));
   await cluster.stop();
   expect(clock.timers).toBe(0);
+});
+
+test("a cron job with everyMs runs at the multiples of its interval", async () => {
+  const service = await start();
+  const client = service.instance();
+  expect(() => client.cron("fast", { everyMs: 999 }, service.note)).toThrow("everyMs must be");
+  void client.cron("report", { everyMs: 2 * MINUTE }, service.note);
+  await service.visit("00:01:00", "00:02:00", "00:03:00", "00:04:00");
+  expect(service.runs).toEqual(["00:02 #1", "00:04 #1"]);
 });

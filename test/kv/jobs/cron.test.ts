@@ -128,14 +128,15 @@ test.each([
   expect(() => new Cron(expression, "UTC")).toThrow(RaftError);
 });
 
+const october = (time: string): number => Date.parse(`2026-10-${time}Z`);
+
 test("store rule 88: the first of six fields is the second, also while clocks are set back", () => {
   const cron = new Cron("10,40 30 2 * * *", "Europe/Berlin");
-  const at = (time: string): number => Date.parse(`2026-10-${time}Z`);
-  expect(cron.next(at("25T00:29:50"))).toBe(at("25T00:30:10"));
-  expect(cron.next(at("25T00:30:10"))).toBe(at("25T00:30:40"));
-  expect(cron.next(at("25T00:30:40"))).toBe(at("26T01:30:10"));
-  expect(cron.next(at("25T01:30:20"))).toBe(at("26T01:30:10"));
-  expect(cron.latest(at("01T00:00:00"), at("26T01:30:39"))).toBe(at("26T01:30:10"));
+  expect(cron.next(october("25T00:29:50"))).toBe(october("25T00:30:10"));
+  expect(cron.next(october("25T00:30:10"))).toBe(october("25T00:30:40"));
+  expect(cron.next(october("25T00:30:40"))).toBe(october("26T01:30:10"));
+  expect(cron.next(october("25T01:30:20"))).toBe(october("26T01:30:10"));
+  expect(cron.latest(october("01T00:00:00"), october("26T01:30:39"))).toBe(october("26T01:30:10"));
 });
 
 test.each(["Europe/Atlantis", "", "+02:00", "Europe/Berlin "])(

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { silentLogger } from "../../../src/interfaces/logger.ts";
 import { FORMAT_VERSION } from "../../../src/kv/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
+import { failure, outcome, setUp } from "../support/client.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { abortOf } from "../support/workers.ts";
 import { World } from "../support/world.ts";
@@ -44,6 +45,35 @@ test("store rule 90, store rule 91: the leader warns before a subscriber is full
   await store.enqueue("b", { queue: "other" });
   const [reason] = await store.finish(worker, { claim: 1, type: "done", operations: [publish] });
   expect(reason).toContain('the queue "q", which is subscribed to the topic "orders", is full');
+});
+
+test("store rule 90: the errors of a client name the full queue", async () => {
+  const { clock, client } = setUp();
+  const [old, orders] = [client.queue("old"), client.topic("orders")];
+  await outcome(clock, orders.subscribe("old"));
+  await outcome(clock, old.enqueueMany(Array.from({ length: MAX_WAITING }, () => ({ data: 0 }))));
+  const calls = [
+    () => old.enqueue(1),
+    () => old.enqueueMany([{ data: 1 }]),
+    () => orders.publish(1),
+    () => client.transaction(async (tx) => tx.publish("orders", 1)),
+  ];
+  for (const call of calls) {
+    const { code, message } = await failure(clock, call());
+    expect(`${code} ${message}`).toMatch(/^RAFT_OVERLOADED .*the queue "old".* is full/);
+  }
+  await client.close();
+});
+
+test("store rule 91: the leader warns at 500 dead letters", async () => {
+  const store = new QueueStore();
+  const worker = await store.worker({ concurrency: 1 });
+  await fill(store, 0, 500);
+  for (let claim = 1; claim <= 500; claim += 1) {
+    expect(warningsAfter(store, 10_000)).toBe("");
+    await store.finish(worker, { claim, type: "dead", reason: "r", isFinal: true });
+  }
+  expect(warningsAfter(store, 10_000)).toContain('the queue "q" has 500 dead letters');
 });
 
 test("store rule 91: the leader warns once an hour about jobs without a worker, until there is one", async () => {
@@ -107,7 +137,7 @@ test("store rule 93: a reader of dead letters gets those of a queue that was rem
   }
 });
 
-test("store rule 93: remove writes off running jobs, starts no others, and deletes everything of this queue alone", async () => {
+test("store rule 93: remove aborts running jobs, starts no others, and deletes everything of this queue alone", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   await clock.advance(1_000);
@@ -120,21 +150,22 @@ test("store rule 93: remove writes off running jobs, starts no others, and delet
   for (const id of ["done", "dead", "running", "waiting"])
     await clock.settle(old.enqueue({}, { id }));
   const seen: string[] = [];
-  const [gate, shutdown] = [new AbortController(), new AbortController()];
+  const shutdown = new AbortController();
   const working = old.work(
     async (job) => {
       seen.push(job.id);
       if (job.id === "dead") return job.deadLetter("r");
-      if (job.id === "running") await abortOf(gate.signal);
+      if (job.id !== "running") return;
+      await abortOf(job.signal);
+      seen.push("aborted");
     },
     { concurrency: 1, signal: shutdown.signal },
   );
   await clock.advance(1_000);
 
   expect(await clock.settle(old.remove())).toBe(true);
-  gate.abort();
   await clock.advance(1_000);
-  expect(seen).toEqual(["done", "dead", "running"]);
+  expect(seen).toEqual(["done", "dead", "running", "aborted"]);
   const counts = { waiting: 0, running: 0, dead: 0, finished: 0, isPaused: false };
   expect(await clock.settle(old.get("done"))).toBeUndefined();
   expect(await clock.settle(old.status())).toMatchObject(counts);
