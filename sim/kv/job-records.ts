@@ -1,5 +1,6 @@
 /** The records of queues that a snapshot must contain, by table and key. Properties that the model does not have are left out. */
 
+import { compareText } from "../../src/codec/text.ts";
 import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
 
 type Records = ReadonlyMap<string, object>;
@@ -35,7 +36,11 @@ export function jobRecordsOf(
         ];
       }),
     ),
-    finished: new Map(model.finished.jobs.map(({ queue, ...job }) => [`${queue}\0${job.id}`, job])),
+    finished: new Map(
+      model.finished.jobs
+        .toSorted((left, right) => compareText(left.queue, right.queue))
+        .map(({ queue: _, ...job }, at) => [String(at), job]),
+    ),
     topics: new Map(
       [...topics].map((name) => {
         const subscribed = model.subscriptions.filter(({ topic }) => topic === name);

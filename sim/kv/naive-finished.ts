@@ -22,7 +22,6 @@ export class NaiveFinished {
     const { queue, id, data, key, group, attempt, report } = job;
     const error = job.saga?.cause ?? job.error;
     const { result, resultProblem } = end;
-    this.delete(job);
     const texts = { data, key, group, report, error, result, resultProblem };
     this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts }];
   }
@@ -43,7 +42,7 @@ export class NaiveFinished {
       const bytes = own.slice(at).reduce((sum, each) => sum + bytesOf(each), 0);
       const isOld = job.time + keepMs <= time - (time % step);
       if (!isOld && own.length - at <= keepJobs && bytes <= keepBytes) return;
-      this.delete(job);
+      this.jobs = this.jobs.filter((other) => other !== job);
     }
   }
 }

@@ -20,7 +20,7 @@ import type { Bare } from "./results.ts";
 import type { ScheduleStatus } from "./schedules.ts";
 import { adviceForAll, excessOf, operationList } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
-import { MAX_KEY_LENGTH, textUpTo } from "./values.ts";
+import { textUpTo } from "./values.ts";
 
 /** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
 export const MAX_CONCURRENCY = 1_000;
@@ -339,7 +339,7 @@ export const jobQueries = {
   /** Asks for the jobs of a queue in a state, or else for all that are waiting, delayed or running. `after` is `next` of the previous answer. */
   jobs: {
     queue: queueRule,
-    after: optional(textUpTo(2 * MAX_KEY_LENGTH)),
+    after: optional(jobIdRule),
     limit,
     state: optional(oneOf(...JOB_STATES)),
   },

@@ -1,5 +1,6 @@
 /** Tests of `get`, `list`, `result` and `job.progress` with three members and several clients, in simulated time. */
 
+import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
 import { defineQueue, saga } from "../../../src/kv/index.ts";
 import { testCluster } from "../../../src/testing/test-cluster.ts";
@@ -143,6 +144,42 @@ test("store rule 72: result says why a job has none", async () => {
     { code: "RAFT_UNKNOWN_JOB" },
   ]);
   expect(await queue.get("dead")).toMatchObject({ state: "dead", error: "no answer" });
+});
+
+test("store rule 72: result rejects if a job is cancelled while it is delayed, or together with the one before it", async () => {
+  await using db = await testCluster({ handlerWaitMs: 0 });
+  const queue = db.queue("q");
+  void queue.work(({ signal }) => once(signal, "abort"));
+  await queue.enqueue({}, { id: "delayed", delayMs: 60_000 });
+  await queue.enqueue(1, { id: "running" });
+  await db.advance(10);
+  await queue.enqueue(2, { id: "running" });
+  const errors = ["delayed", "running"].map((id) => errorOf(queue.result(id)));
+  await db.advance(10);
+
+  for (const id of ["delayed", "running"]) await queue.cancel(id);
+
+  const error = {
+    code: "RAFT_JOB_FAILED",
+    message: expect.stringMatching(/was cancelled$/) as string,
+  };
+  expect(await Promise.all(errors)).toMatchObject([error, error]);
+  expect((await queue.list({ state: "cancelled" })).jobs).toHaveLength(2);
+});
+
+test("store rule 70: the callers of 3,000 jobs get their results although the queue keeps none", async () => {
+  await using db = await testCluster();
+  const queue = db.queue<number>("q");
+  await queue.configure({ keep: { jobs: 0 } });
+  const numbers = Array.from({ length: 3_000 }, (_, at) => at);
+  await queue.enqueueMany(numbers.map((data) => ({ data, id: `${data}` })));
+  void queue.work(({ data }) => data, { concurrency: 1_000 });
+
+  const results = await Promise.all(numbers.map((id) => queue.result(`${id}`)));
+
+  expect(results).toEqual(numbers);
+  await db.advance(20_000);
+  expect(await queue.get("2999")).toBeUndefined();
 });
 
 test("store rule 73: 1,000 calls of progress cost one entry, and the last value stays with the job", async () => {

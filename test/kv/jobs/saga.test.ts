@@ -308,7 +308,7 @@ test("store rule 85 and store rule 86: a step can fail for good, and the saga sa
     members.store.executeForJobs({ type: "redrive", queue: "q", id: undefined }, moment),
   );
   await clock.advance(1_000);
-  expect(jobs.finished.get("q\0a")).toMatchObject({ state: "undone", error: cause });
+  expect(jobs.finished.latest("q", "a")).toMatchObject({ state: "undone", error: cause });
 });
 
 test("a result that is not plain data or too large fails the attempt, and the reason names the step", async () => {

@@ -54,7 +54,10 @@ export interface KvJob<Data = unknown> {
 export type JobHandler<Data = unknown, Result = unknown> = (
   job: KvJob<Data>,
   tx: TransactionWrites,
-) => Result | PromiseLike<Result>;
+) => Returned<Result> | PromiseLike<Returned<Result>>;
+
+/** `void` allows `return job.deadLetter(reason)` and `return job.retryAfter(ms)`. */
+type Returned<Result> = Result | void;
 
 /** The value that a handler has returned, or the error that it has thrown. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };

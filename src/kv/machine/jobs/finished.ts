@@ -1,18 +1,19 @@
 /**
- * The jobs that have finished recently, with their results. Those of a queue form a list in the order of their ends, which has the last
- * job of each id. The oldest ones are deleted when the list exceeds the settings of the queue.
+ * The jobs that have finished recently, with their results. Those of a queue are in the order of their ends. The oldest ones are deleted when
+ * they exceed the settings of the queue.
+ *
+ * They are stored in pages, because a record for each job would double the cost of applying a job on disk. Each page has a second, small
+ * record with its ids, so that a search reads no data and results.
  */
 
+import type { ValueCodec } from "../../../interfaces/tables.ts";
 import { MAX_KEPT_BYTES, MAX_KEPT_JOBS } from "../../protocol/jobs.ts";
 import type { FinishedState, JobStatus } from "../../protocol/jobs.ts";
 import { Deadlines } from "../deadlines.ts";
 import type { LeaseHolder } from "../leases.ts";
-import { appendTo, removeFrom } from "../linked-records.ts";
-import type { LinkedList, Links, Relink } from "../linked-records.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
-import { keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 
 /**
@@ -24,82 +25,100 @@ const GRACE_MS = 10_000;
 /** Jobs that are too old are deleted in this many steps per `keepMs`, because each step costs an idle cluster a log entry. */
 const STEPS = 10;
 
+/** A page is full when it has this many jobs or bytes. */
+const PAGE = { jobs: 100, bytes: 64 * 1024 };
+
 /** The outcome of a job that has finished. */
 export interface Ending extends Pick<JobStatus, "result" | "resultProblem" | "error"> {
   readonly state: FinishedState;
 }
 
 /** A job that has finished. Its `time` is the cluster time of its end. */
-export interface FinishedJob extends JobStatus, Links, Pick<Job, "index"> {
+export interface FinishedJob extends JobStatus, Pick<Job, "index"> {
   /** Position in the list. Positions rise, but can have gaps. */
   readonly position: number;
   readonly bytes: number;
 }
 
 /** The finished jobs of a queue. */
-interface List extends LinkedList {
+interface List {
+  /** The numbers of its pages, the oldest first. The number of a page is the position of the first job that it had. No page is empty. */
+  readonly pages: number[];
   count: number;
   bytes: number;
   /** The position of the last job that was added. */
   position: number;
-  /** The highest id that a job of this list had. */
-  highestId: string;
   /** The cluster time at which the first job is deleted, or 0 if there is none. */
   deadline: number;
 }
 
+/** The summary of a page. */
+interface Head {
+  readonly ids: string[];
+  bytes: number;
+  /** The cluster time at which its first job has finished. */
+  time: number;
+}
+
+/** JSON is several times faster than MessagePack for many small objects. */
+export const pageCodec: ValueCodec<FinishedJob[]> = {
+  encode: (jobs) => Buffer.from(JSON.stringify(jobs)),
+  decode: (bytes) => JSON.parse(new TextDecoder().decode(bytes)) as FinishedJob[],
+};
+
 export class FinishedJobs {
   /** The moments at which queues delete jobs. Unlike other deadlines, they do not make an idle cluster write once a minute. */
   readonly deadlines: Deadlines;
-  readonly #jobs: Drafts<FinishedJob>;
   readonly #lists: Drafts<List>;
+  readonly #heads: Drafts<Head>;
+  readonly #pages: Drafts<FinishedJob[]>;
 
   constructor(tables: UndoableTables) {
     this.deadlines = new Deadlines(tables, "finished-deadlines");
-    this.#jobs = tables.drafts("finished-jobs", plainCodec<FinishedJob>());
-    this.#lists = tables.drafts("finished-lists", plainCodec<List>());
+    const copyOfList = (list: List): List => ({ ...list, pages: list.pages.slice() });
+    const copyOfHead = (head: Head): Head => ({ ...head, ids: head.ids.slice() });
+    this.#lists = tables.drafts("finished-lists", plainCodec<List>(), copyOfList);
+    this.#heads = tables.drafts("finished-heads", plainCodec<Head>(), copyOfHead);
+    this.#pages = tables.drafts("finished-jobs", pageCodec, (jobs) => jobs.slice());
   }
 
-  get(jobKey: string): Readonly<FinishedJob> | undefined {
-    return this.#jobs.get(jobKey);
+  /** Returns the last job with an id. */
+  latest(queue: string, id: string): FinishedJob | undefined {
+    const pages = this.#lists.get(queue)?.pages;
+    const page = pages?.findLast((each) => this.#heads.read(keyOf(queue, each)).ids.includes(id));
+    if (page === undefined) return undefined;
+    return this.#pages.read(keyOf(queue, page)).findLast((job) => job.id === id);
   }
 
-  /** Returns the jobs of a queue, the newest first. `after` is the job before the first one, which need not exist any more. */
-  *newest(
-    queue: string,
-    after?: Pick<FinishedJob, "id" | "position">,
-  ): Generator<Readonly<FinishedJob>> {
-    const { first, last } = this.#lists.get(queue) ?? {};
-    const start = after && keyOfJob(queue, after.id);
-    const isThere = start !== undefined && this.get(start)?.position === after?.position;
-    for (let jobKey = isThere ? start : last; jobKey !== undefined;) {
-      const job: Readonly<FinishedJob> = this.#jobs.read(jobKey);
-      if (job.position < (after?.position ?? Infinity)) yield job;
-      jobKey = jobKey === first ? undefined : job.previous;
+  /** Returns the jobs of a queue before a position, the newest first. */
+  *newest(queue: string, before: number = Infinity): Generator<FinishedJob> {
+    const { pages = [] } = this.#lists.get(queue) ?? {};
+    for (const page of pages.filter((first) => first < before).toReversed()) {
+      const jobs = this.#pages.read(keyOf(queue, page));
+      yield* jobs.filter(({ position }) => position < before).toReversed();
     }
   }
 
-  /** Adds a job in place of an earlier one with its id. `holder` is the process that ran it. The caller must then call `trim`. */
+  /** Adds a job. `holder` is the process that ran it. The caller must then call `trim`. */
   add(
-    jobKey: string,
     job: Readonly<Job>,
     { state, result, resultProblem, error = job.saga?.cause ?? job.error }: Ending,
     { time }: Moment,
     holder?: LeaseHolder,
   ): void {
     const { id, data, key, group, report } = job;
-    const list = this.#openList(job.queue);
-    // Most ids rise, so there is usually no need to search the database.
-    if (id > list.highestId) list.highestId = id;
-    else this.delete(job.queue, jobKey);
     let bytes = 0;
     for (const text of [id, data, key, group, report, result, resultProblem, error])
       if (text !== undefined) bytes += Buffer.byteLength(text);
+    const list = this.#openList(job.queue);
     list.count += 1;
     list.bytes += bytes;
     list.position += 1;
-    const { previous, next } = appendTo(list, jobKey, this.#relink);
-    this.#jobs.add(jobKey, {
+    const pageKey = this.#pageWithRoom(job.queue, list, time);
+    const head = this.#heads.linked(pageKey);
+    head.ids.push(id);
+    head.bytes += bytes;
+    this.#pages.linked(pageKey).push({
       id,
       state,
       data,
@@ -120,28 +139,24 @@ export class FinishedJobs {
       index: job.index,
       position: list.position,
       bytes,
-      previous,
-      next,
     });
   }
 
-  /** Deletes a job. Returns whether it existed. The caller must then call `trim`. */
-  delete(queue: string, jobKey: string): boolean {
-    const job = this.get(jobKey);
-    if (job === undefined) return false;
-    const list = this.#lists.linked(queue);
-    removeFrom(list, jobKey, job, this.#relink);
-    list.count -= 1;
-    list.bytes -= job.bytes;
-    this.#jobs.delete(jobKey);
-    return true;
+  /** Deletes the jobs with an id. Returns whether there were any. The caller must then call `trim`. */
+  delete(queue: string, id: string): boolean {
+    const { pages = [], count = 0 } = this.#lists.get(queue) ?? {};
+    for (const page of pages.slice()) {
+      const find = (): number => this.#heads.get(keyOf(queue, page))?.ids.indexOf(id) ?? -1;
+      for (let at = find(); at !== -1; at = find()) this.#deleteAt(queue, page, at);
+    }
+    return (this.#lists.get(queue)?.count ?? 0) < count;
   }
 
   /** Deletes all jobs of a queue, which are at most 10,000. */
   clear(queue: string): void {
     const list = this.#lists.get(queue);
     if (list === undefined) return;
-    for (const { id } of this.newest(queue)) this.#jobs.delete(keyOfJob(queue, id));
+    for (const page of list.pages.slice()) this.#deletePage(queue, page);
     this.deadlines.delete({ time: list.deadline, kind: "queue", id: queue });
     this.#lists.delete(queue);
   }
@@ -150,12 +165,50 @@ export class FinishedJobs {
   trim(queue: Readonly<Queue>, time: number): void {
     const { name } = queue;
     for (let list = this.#lists.get(name); list !== undefined; list = this.#lists.get(name)) {
-      const { first } = list;
-      const due = first === undefined ? 0 : dueTime(queue, list, this.#jobs.read(first).time);
-      if (first === undefined || due > time)
-        return this.#setDeadline(name, list.deadline, due, time);
-      this.delete(name, first);
+      const [page] = list.pages;
+      if (page === undefined) return this.#setDeadline(name, list.deadline, 0, time);
+      const due = dueTime(queue, list, this.#heads.read(keyOf(name, page)).time);
+      // A busy queue deletes whole pages, so it never reads them.
+      if (list.count > MAX_KEPT_JOBS || list.bytes > MAX_KEPT_BYTES) this.#deletePage(name, page);
+      else if (due <= time) this.#deleteAt(name, page, 0);
+      else return this.#setDeadline(name, list.deadline, due, time);
     }
+  }
+
+  /** Returns the key of the page for the last position of a list. */
+  #pageWithRoom(queue: string, list: List, time: number): string {
+    const last = keyOf(queue, list.pages.at(-1) ?? 0);
+    const head = list.pages.length === 0 ? undefined : this.#heads.read(last);
+    if (head !== undefined && head.ids.length < PAGE.jobs && head.bytes < PAGE.bytes) return last;
+    const pageKey = keyOf(queue, list.position);
+    list.pages.push(list.position);
+    this.#heads.add(pageKey, { ids: [], bytes: 0, time });
+    this.#pages.add(pageKey, []);
+    return pageKey;
+  }
+
+  #deleteAt(queue: string, page: number, at: number): void {
+    const head = this.#heads.linked(keyOf(queue, page));
+    if (head.ids.length === 1) return this.#deletePage(queue, page);
+    const jobs = this.#pages.linked(keyOf(queue, page));
+    const bytes = jobs.splice(at, 1)[0]?.bytes ?? 0;
+    head.ids.splice(at, 1);
+    head.bytes -= bytes;
+    head.time = jobs[0]?.time ?? 0;
+    const list = this.#lists.linked(queue);
+    list.count -= 1;
+    list.bytes -= bytes;
+  }
+
+  #deletePage(queue: string, page: number): void {
+    const pageKey = keyOf(queue, page);
+    const { ids, bytes } = this.#heads.read(pageKey);
+    const list = this.#lists.linked(queue);
+    list.pages.splice(list.pages.indexOf(page), 1);
+    list.count -= ids.length;
+    list.bytes -= bytes;
+    this.#heads.delete(pageKey);
+    this.#pages.delete(pageKey);
   }
 
   #setDeadline(id: string, before: number, time: number, now: number): void {
@@ -169,20 +222,18 @@ export class FinishedJobs {
   #openList(queue: string): List {
     const found = this.#lists.open(queue);
     if (found !== undefined) return found;
-    const numbers = { count: 0, bytes: 0, position: 0, deadline: 0 };
-    const list = { first: undefined, last: undefined, highestId: "", ...numbers };
+    const list = { pages: [], count: 0, bytes: 0, position: 0, deadline: 0 };
     this.#lists.add(queue, list);
     return list;
   }
+}
 
-  readonly #relink: Relink = (jobKey, link, neighbour) => {
-    this.#jobs.linked(jobKey)[link] = neighbour;
-  };
+function keyOf(queue: string, page: number): string {
+  return `${queue}\0${page}`;
 }
 
 /** Returns the cluster time from which on the first job of a list is not kept. It has finished at the cluster time `end`. */
 function dueTime(queue: Readonly<Queue>, { count, bytes }: Readonly<List>, end: number): number {
-  if (count > MAX_KEPT_JOBS || bytes > MAX_KEPT_BYTES) return 0;
   const graceEnd = roundUp(end + GRACE_MS, GRACE_MS);
   if (count > queue.keepJobs || bytes > queue.keepBytes) return graceEnd;
   return Math.max(graceEnd, roundUp(end + queue.keepMs, Math.ceil(queue.keepMs / STEPS)));

@@ -198,8 +198,7 @@ export class Jobs {
     if (withdrawal === "cancelled" && job.progress !== undefined)
       this.#bury(released, CANCELLED, moment);
     else {
-      if (withdrawal === "cancelled")
-        this.finished.add(released.jobKey, job, { state: withdrawal }, moment);
+      if (withdrawal === "cancelled") this.finished.add(job, { state: withdrawal }, moment);
       this.#remove(released, moment);
     }
     return true;
@@ -384,7 +383,7 @@ export class Jobs {
       case "undone":
         onSuccess(queue, moment.time);
         queue[end.type === "done" ? "finished" : "undone"] += 1;
-        this.finished.add(jobKey, this.records.jobs.read(jobKey), endingOf(end), moment, holder);
+        this.finished.add(this.records.jobs.read(jobKey), endingOf(end), moment, holder);
         this.#remove(released, moment);
         break;
       case "failed":
@@ -446,7 +445,7 @@ export class Jobs {
     }
     const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
     this.deadLetters.add(queue, jobKey, job, fullReason, (holder?.epoch ?? 0) + moment.time);
-    this.finished.delete(queue.name, jobKey);
+    this.finished.delete(queue.name, job.id);
     this.#onDeath(queue.name);
     this.#remove(released, moment);
   }
@@ -480,7 +479,7 @@ export class Jobs {
 
   #delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
     const jobKey = keyOfJob(queue, id);
-    const hasEnded = this.finished.delete(queue, jobKey) || this.deadLetters.has(jobKey);
+    const hasEnded = this.finished.delete(queue, id) || this.deadLetters.has(jobKey);
     if (hasEnded) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
     return this.withdraw(jobKey, "deleted", moment) || hasEnded ? OK : NOT_FOUND;
   }

@@ -44,7 +44,7 @@ export class JobLookups {
       const latest = live.index + (live.hasSuccessor ? 1 : 0);
       return { job: this.#statusOf(live), since: latest };
     }
-    const finished = this.#state.finished.get(jobKey);
+    const finished = this.#state.finished.latest(queue, id);
     // A successor is cancelled together with the job before it.
     const isLast = live === undefined && finished?.state !== "done";
     if (finished !== undefined && (finished.index >= (since ?? 0) || isLast))
@@ -73,7 +73,7 @@ export class JobLookups {
     const { queue, state, after } = query;
     if (state === "dead") return this.#letters(queue, positionIn(after) ?? 0);
     if (state === "done" || state === "undone" || state === "cancelled")
-      return this.#finished(queue, after);
+      return this.#finished(queue, positionIn(after));
     const isEmpty = state !== undefined && this.#state.records.queues.get(queue)?.[state] === 0;
     return isEmpty ? [] : this.#live(queue, after);
   }
@@ -89,16 +89,13 @@ export class JobLookups {
       yield [{ ...statusOfLetter(letter), isSuperseded: letter.isSuperseded }, String(position)];
   }
 
-  /** Reads all candidates at once, because the links between them change with each command. */
-  #finished(queue: string, after: string | undefined): readonly Listed[] {
-    const position = positionIn(after);
-    const id = after?.slice(after.indexOf("/") + 1) ?? "";
+  /** Reads all candidates at once, because their pages change with each command. */
+  #finished(queue: string, before: number | undefined): readonly Listed[] {
     const found: Listed[] = [];
     let length = 0;
-    const last = position === undefined ? undefined : { id, position };
-    for (const job of this.#state.finished.newest(queue, last)) {
+    for (const job of this.#state.finished.newest(queue, before)) {
       // `list` needs one more than it reads, to know that the list continues.
-      const count = found.push([job, `${job.position}/${job.id}`]);
+      const count = found.push([job, String(job.position)]);
       if (count > MAX_READ.jobs || length > MAX_READ.length) break;
       length += lengthOfStatus(job);
     }
