@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
 import { defineQueue, saga } from "../../../src/kv/index.ts";
+import { MAX_COMMAND_BYTES } from "../../../src/protocol/responses.ts";
 import { testCluster } from "../../../src/testing/test-cluster.ts";
 
 const now = new Date("2030-01-01");
@@ -74,6 +75,22 @@ test.each([
   await expect(queue.result("a")).rejects.toMatchObject({ code: "RAFT_NO_RESULT", message: text });
   expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1, resultProblem: text });
   expect((await db.get("written")).value).toBe(1);
+});
+
+test("store rule 69: a job is done if its writes fit into a command only without its result", async () => {
+  await using db = await testCluster({ handlerWaitMs: 60_000 });
+  const queue = db.queue("q");
+  await queue.enqueue({}, { id: "a" });
+
+  void queue.work((_, tx) => {
+    for (let key = 0; key < 32; key += 1)
+      tx.put(`${key}`, "x".repeat(MAX_COMMAND_BYTES / 32 - 250));
+    return "x".repeat(16_000);
+  });
+  await db.advance(1);
+
+  const resultProblem = "the result and the writes to tx are too large together";
+  expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1, resultProblem });
 });
 
 test("store rule 71: the result is that of the last job with the id, not of one that has finished or is running", async () => {

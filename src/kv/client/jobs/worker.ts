@@ -327,6 +327,10 @@ class Registration {
       return;
     }
     for (const { end, resolve } of ends) {
+      if (end.type === "done" && end.result !== undefined) {
+        const resultProblem = "the result and the writes to tx are too large together";
+        return this.#send([{ end: { ...end, result: undefined, resultProblem }, resolve }]);
+      }
       const reason = reasonFrom(problem);
       const { status } = await this.#finish({ claim: end.claim, type: "failed", reason });
       resolve(status === "ok" ? { status: "refused", reason } : LOST);
