@@ -45,7 +45,7 @@ export function withDeliveries(store: KvStore): ApplicationMember {
     return command;
   };
   const observe = (applied: LogIndex): Deliveries => Object.assign(deliveries, { applied });
-  return { stateMachine, onClient, whileLeading, observe } as ApplicationMember;
+  return { stateMachine, onClient, whileLeading, observe };
 }
 
 /** A claim, with the entry that has made it. */

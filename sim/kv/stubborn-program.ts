@@ -4,6 +4,7 @@
  */
 
 import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
+import type { KvQueue } from "../../src/kv/client/jobs/queue.ts";
 import { pause } from "../../src/util/scope.ts";
 import { broken, LEASE_TTL_MS, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
@@ -15,7 +16,7 @@ const GRACE_MS = 2500;
 
 const CALL = { timeoutMs: 2000 };
 const SETTINGS = { maxAttempts: 2, backoff: { baseMs: 50, maxMs: 50 }, timeoutMs: 300 };
-const IDS = ["a", "b", "c", "d", "e", "f"];
+const IDS = ["a", "b", "c", "d"];
 
 /** A job without a key blocks. */
 interface Data {
@@ -23,27 +24,25 @@ interface Data {
 }
 
 export async function* workStubbornly(process: Process): AsyncGenerator<Step, Step> {
-  const { store, clock, rng, ending } = process;
+  const { store, clock, ending } = process;
   const queue = store.queue<Data>("stubborn");
-  const key = rng.chance(400_000) ? undefined : "k";
   await queue.configure(SETTINGS, CALL);
-  await Promise.allSettled(IDS.map((id) => queue.enqueue({ key }, { id, key, ...CALL })));
+  await Promise.allSettled([
+    ...IDS.map(() => queue.enqueue({}, CALL)),
+    ...IDS.map((id) => queue.enqueue({ key: "k" }, { id, key: "k", ...CALL })),
+  ]);
   yield says("has added jobs with stubborn handlers");
 
   const stopping = new AbortController();
-  const limits = { concurrency: IDS.length, graceMs: GRACE_MS, signal: stopping.signal };
-  const ended = queue.work(handlerOf(process), limits).catch(() => undefined);
-  for (const id of IDS) {
-    await pause(clock, rng.below(800), ending);
-    if (ending.aborted || rng.chance(500_000)) continue;
-    await queue[rng.pick(["cancel", "delete"] as const)](id, CALL).catch(() => undefined);
-  }
+  const limits = { concurrency: IDS.length + 1, graceMs: GRACE_MS, signal: stopping.signal };
+  const ended = queue.work(handlerOf(process, queue), limits).catch(() => undefined);
+  await pause(clock, 3 * LEASE_TTL_MS, ending);
   stopping.abort();
   await ended;
   return says("ends");
 }
 
-function handlerOf(process: Process): JobHandler<Data> {
+function handlerOf(process: Process, queue: KvQueue<Data>): JobHandler<Data> {
   const { store, clock, rng, note, liveLeases } = process;
   const block = blockerOf(process);
   const readsFirst = rng.chance(500_000);
@@ -56,7 +55,9 @@ function handlerOf(process: Process): JobHandler<Data> {
     }
     const handler = { key: data.key, leases: liveLeases() };
     note({ ...says(`begins the handler of ${id}`), begins: handler });
-    await pause(clock, rng.below(MAX_IGNORING_MS));
+    const method = rng.pick(["cancel", "delete", undefined, undefined] as const);
+    if (method !== undefined) queue[method](id, CALL).catch(() => undefined);
+    await pause(clock, rng.between(MAX_IGNORING_MS / 4, MAX_IGNORING_MS));
     note({ ...says(`ends the handler of ${id}`), ends: handler });
   };
 }

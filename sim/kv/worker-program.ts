@@ -40,7 +40,6 @@ export function orderOf(key: string): string {
 /** Adds jobs, and runs a worker for a while. */
 export async function* work(process: Process): AsyncGenerator<Step, Step> {
   const { queue, clock, rng, kill, freeze, ending } = process;
-  if (rng.chance(300_000)) return yield* workStubbornly(process);
   await queue.configure(SETTINGS, { timeoutMs: CALL_MS });
   const added = await Promise.allSettled(
     Array.from({ length: 6 }, () => {
@@ -71,7 +70,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   }
   stopping.abort();
   await ended;
-  return { index: undefined, answer: "ends" };
+  return ending.aborted ? says("ends") : yield* workStubbornly(process);
 }
 
 /** Runs a worker until no job is left, or the time is over. */

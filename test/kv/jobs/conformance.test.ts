@@ -113,10 +113,12 @@ describe("conformance of queues", () => {
       return {
         apply: (commands: readonly AppliedCommand[]) => machine.apply(commands),
         // A member that has restored a snapshot does not know the time before its next command.
-        query: async (query: (typeof queries)[number]) => ({
-          ...withoutWait(await machine.query(query), { type: "worker", jobs: [] }),
-          time: 0,
-        }),
+        async query(query: (typeof queries)[number]) {
+          // Only a leader shows the jobs of workers.
+          machine.onLeading(Number.MAX_SAFE_INTEGER);
+          const answer = withoutWait(await machine.query(query), { type: "worker", jobs: [] });
+          return { ...answer, time: 0 };
+        },
         snapshot: () => machine.snapshot(),
         restore: (chunks: AsyncIterable<Uint8Array>) => machine.restore(chunks),
       };
