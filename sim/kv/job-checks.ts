@@ -12,6 +12,7 @@ import type { KvOperation } from "./operation.ts";
 import { Bookings, QUEUE } from "./process.ts";
 import type { JobData } from "./process.ts";
 import type { NaiveJob } from "./naive-jobs.ts";
+import { checkReminders, isReminder } from "./reminders.ts";
 import { counterOf, orderOf } from "./worker-program.ts";
 
 interface AddedJob extends JobData {
@@ -47,6 +48,7 @@ export class JobChecks {
     const last = history.findLast(({ step }) => step?.bookings !== undefined);
     const bookings = last?.step?.bookings;
     if (bookings === undefined) return;
+    checkReminders(this.#ghost, this.#machines);
     const jobs = this.#added();
     for (const job of jobs) this.#checkEnd(job, bookings);
     for (const key of new Set(jobs.flatMap((job) => job.key ?? []))) {
@@ -83,7 +85,8 @@ export class JobChecks {
     const jobs: AddedJob[] = [];
     for (let index = 1; index <= model.lastIndex; index += 1) {
       const command = readings.at(index)?.command;
-      if (command?.type !== "enqueue" || command.queue !== QUEUE) continue;
+      if (command?.type !== "enqueue" || command.queue !== QUEUE || isReminder(command.id))
+        continue;
       if (indexIn(this.#machines.resultAt(index)) !== index) continue;
       jobs.push({ ...(JSON.parse(command.data) as JobData), id: command.id });
     }

@@ -9,6 +9,7 @@ import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
+import { isReminder, remind, reminderHandler } from "./reminders.ts";
 import { workStubbornly } from "./stubborn-program.ts";
 import { pause } from "../../src/util/scope.ts";
 
@@ -59,6 +60,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   const working = queue.work(counting(process, handlerOf(process)), limits);
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
   const ended = working.catch(() => undefined);
+  void remind(process, stopping.signal);
   await pause(clock, rng.between(500, 2 * LEASE_TTL_MS), ending);
   if (rng.chance(400_000)) {
     kill();
@@ -148,6 +150,7 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
   const runSteps = saga(steps);
   return async (job, tx) => {
     const { id, attempt, data } = job;
+    if (isReminder(id)) return reminderHandler(rng)(job, tx);
     const noteClaim = (verb: string): void => {
       note({ ...says(`${verb} ${id} (attempt ${attempt})`), job: { id, attempt } });
       if (liveLeases().length === 0)
