@@ -4,6 +4,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import type { Machine, QueryTable } from "../../src/index.ts";
 import type { KvClient, KvStoreOptions } from "../../src/kv/index.ts";
+import type { CommandJobs } from "../../src/kv/protocol/machines.ts";
 import { World } from "../kv/support/world.ts";
 
 let runs = 0;
@@ -208,6 +209,20 @@ describe("commands", () => {
     expect(world.cluster.ids.map((id) => world.cluster.node(id).failure)).not.toContainEqual(
       expect.anything(),
     );
+  });
+
+  test("enqueue in a command returns the id of the job, and accepts its limits", async () => {
+    const odd = untyped({
+      add: ({ enqueue }: CommandJobs) => [
+        enqueue("mail", 1, { maxAttempts: 1 }),
+        enqueue("mail", 2, { id: "z" }),
+      ],
+    });
+    const client = await start(() => ({ machines: [odd] }));
+
+    const ids: unknown = await done(call(client, odd, "add"));
+
+    expect((await done(client.queue("mail").list())).jobs.map(({ id }) => id)).toEqual(ids);
   });
 
   test("a command that returns a promise is rejected (embedding rule 2)", async () => {

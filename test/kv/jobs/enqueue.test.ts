@@ -73,6 +73,18 @@ test("store rule 42: a job can enqueue itself again, also when its last attempt 
   expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
+test("store rule 64: redrive only undoes a saga that a later job has superseded", async () => {
+  const store = new QueueStore();
+  const worker = await store.worker();
+  await store.enqueue("a", { data: "1" });
+  await store.store.apply({ type: "record", ...worker, claim: 1, progress: "p" });
+  await store.finish(worker, { claim: 1, type: "dead", reason: "unknown step", isFinal: true });
+  await store.enqueue("a", { data: "2" });
+  await store.done(worker, 2);
+  await store.store.apply({ type: "redrive", queue: "q" });
+  expect(await store.claimed(worker)).toMatchObject([{ data: "1", isUndoing: true }]);
+});
+
 test("store rule 43: a transaction that is not committed enqueues nothing", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ queue: "r" });

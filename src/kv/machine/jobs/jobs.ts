@@ -298,7 +298,7 @@ export class Jobs {
       return true;
     }
     if (job.state === "running" || job.progress !== undefined) return false;
-    if (!isSame) job.attempt = 0;
+    if (!isSame) Object.assign(job, { attempt: 0, report: undefined, error: undefined });
     this.#backlog.change(queue, jobKey, next, moment.time);
     return true;
   }
