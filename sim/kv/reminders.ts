@@ -47,6 +47,12 @@ export async function remind({ queue, clock, rng }: Process, signal: AbortSignal
   }
 }
 
+/** Redrives the dead letters of all reminders, as an operator does after an outage. */
+export async function redriveReminders({ queue }: Process): Promise<void> {
+  if ((await queue.status()).dead === 0) return;
+  for (const id of IDS) await queue.redrive({ id });
+}
+
 export function reminderHandler(rng: Rng): JobHandler<JobData> {
   return (job, tx) => {
     if (rng.chance(400_000)) throw new Error("the reminder fails");

@@ -9,7 +9,7 @@ import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
-import { isReminder, remind, reminderHandler } from "./reminders.ts";
+import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
 import { workStubbornly } from "./stubborn-program.ts";
 import { pause } from "../../src/util/scope.ts";
 
@@ -80,6 +80,7 @@ export async function finishJobs(process: Process): Promise<Step> {
   const { queue, clock, timeoutMs, countJobs, bookings } = process;
   const deadline = clock.now() + timeoutMs - 2 * CALL_MS;
   const end = { index: undefined, answer: "has no jobs left", bookings };
+  await redriveReminders(process);
   if ((await countJobs()) === 0) return end;
   const stopping = new AbortController();
   const working = queue.work(handlerOf(process), { graceMs: 0, signal: stopping.signal });
