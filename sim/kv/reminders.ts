@@ -82,7 +82,7 @@ function problemOf(id: string, { golden }: Ghost, machines: MachineChecks): stri
     const written = store.at(lastRunOf(id), index);
     if (written?.index !== index) continue;
     const order = orders.find(({ data }) => data === written.value);
-    if (order === undefined) return `is done at index ${index} with data that nobody has added`;
+    if (order === undefined) return `is done at index ${index} with data that was never added`;
     const text = `of index ${order.index} is done at index ${index}`;
     if (time < order.dueAt) return `${text}, ${order.dueAt - time} ms before its time`;
     if (done !== undefined && order.index <= done.index)
