@@ -39,7 +39,7 @@ export function jobRecordsOf(
     finished: new Map(
       model.finished.jobs
         .toSorted((left, right) => compareText(left.queue, right.queue))
-        .map(({ queue: _, ...job }, at) => [String(at), job]),
+        .map((job, at) => [String(at), job]),
     ),
     topics: new Map(
       [...topics].map((name) => {

@@ -31,7 +31,6 @@ export async function readJobs(client: KvClient, name: string): Promise<readonly
       queue.list({ state, limit: MAX_FINISHED }),
     ),
   ]);
-  const place = ({ state }: KvJobInfo): number => ["running", "waiting", "delayed"].indexOf(state);
   const sorted = live.jobs.toSorted(
     (a, b) => place(a) - place(b) || (a.state === "delayed" ? timeOf(a) - timeOf(b) : 0),
   );
@@ -84,6 +83,10 @@ export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
     Ended: job.endedAt?.toJSON(),
   };
   return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
+}
+
+function place({ state }: KvJobInfo): number {
+  return ["running", "waiting", "delayed"].indexOf(state);
 }
 
 function lineOf(job: KvJobInfo): JobLine {

@@ -305,7 +305,7 @@ class Run {
       compared.push([found, byId], [await actual.dead(name), letters.map(letterOf)]);
       const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
       const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
-      compared.push([kept.jobs, done.map(({ queue: _, ...job }) => job).toReversed()]);
+      compared.push([kept.jobs.map((job) => ({ ...job, queue: name })), done.toReversed()]);
       const known = model.queues.find((each) => each.name === name);
       if (known === undefined) continue;
       const { finished, undone, settings } = known;

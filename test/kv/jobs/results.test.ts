@@ -17,10 +17,9 @@ function errorOf(call: Promise<unknown>): Promise<unknown> {
   return call.then(fail, (error: unknown) => error);
 }
 
-function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
-  let open = (): void => undefined;
-  const opened = new Promise<void>((resolve) => (open = resolve));
-  return { opened, open };
+function gate(): { readonly opened: Promise<unknown>; readonly open: () => void } {
+  const opening = new AbortController();
+  return { opened: once(opening.signal, "abort"), open: () => opening.abort() };
 }
 
 test("store rule 71: another client gets the result after a retry and a change of the leader, and again later", async () => {
