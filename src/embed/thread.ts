@@ -16,6 +16,7 @@ const lines: Report[] = [];
 const notes: Report[] = [];
 let dropped = 0;
 let isUnread = false;
+let hasStarted = false;
 
 /** A port has no limit of its own, so only one message is in flight. */
 function send(): void {
@@ -42,6 +43,8 @@ parentPort?.on("message", (order: Order) => {
 
 // The code of a machine can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
 process.on("unhandledRejection", (error) => {
+  // While the module of the machines is loaded, the error belongs to the caller of `embed`.
+  if (!hasStarted) throw error;
   log("error", `a promise in the member's thread was rejected, and not awaited: ${inspect(error)}`);
 });
 
@@ -54,6 +57,7 @@ try {
       error: (text) => log("error", text),
     },
     onNote: (note) => {
+      hasStarted = true;
       if (notes.push({ type: "note", note }) > MAX_NOTES) notes.shift();
       send();
     },

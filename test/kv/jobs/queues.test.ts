@@ -141,7 +141,14 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   const [first, second] = [collect(queue, shutdown.signal), collect(queue)];
   await clock.advance(25_000);
   const diedAt = expect.any(Date) as Date;
-  const letter = { id: "a", data: { order: 1 }, reason: "no address", attempts: 1, diedAt };
+  const letter = {
+    id: "a",
+    data: { order: 1 },
+    reason: "no address",
+    attempts: 1,
+    diedAt,
+    isSuperseded: false,
+  };
   expect(first).toEqual([letter]);
   const ageMs = clock.wallTime() - Number(first[0]?.diedAt);
   expect(ageMs).toBeGreaterThan(25_000);
