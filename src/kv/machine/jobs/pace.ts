@@ -62,7 +62,7 @@ export function onStart(queue: PacedQueue, time: number): void {
   const partOf = (start: number): number => Math.floor(start / Math.ceil(perMs / PARTS));
   const [latest, count] = recent.at(-1) ?? [-1, 0];
   const isSamePart = partOf(latest) === partOf(time);
-  queue.starts = isSamePart ? recent.with(-1, [time, count + 1]) : [...recent, [time, 1]];
+  queue.starts = isSamePart ? [...recent.slice(0, -1), [time, count + 1]] : [...recent, [time, 1]];
 }
 
 /** Returns the pace of a queue that has not started any job. */
