@@ -118,6 +118,12 @@ export function randomCommand(
   }
 }
 
+/** Draws the write of a key that expires, and that nothing overwrites. */
+export function oneTimeCode(rng: Rng, id: number): KvCommand {
+  const ttlMs = rng.pick([50, 500, MAX_TTL_MS]);
+  return { type: "put", key: `${PREFIX}code${id}`, value: 1, ttlMs };
+}
+
 function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
   const key = randomKey(rng);
   const value = rng.pick(VALUES);

@@ -314,8 +314,6 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "SnapshotChunk", ...base, ...bytes, done: true },
     { type: "SnapshotChunkResponse", ...base, snapshotId: "snapshot", next: 2 },
     { type: "StateRequest", ...base, minIndex: large },
-    { type: "ClockQuestion", from, to, askedAt: large },
-    { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     {
       type: "SpaceReport",
       ...base,
@@ -333,6 +331,8 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
   };
   return [
     ...messages.map((message, at) => ({ ...message, term: large + at })),
+    { type: "ClockQuestion", from, to, askedAt: large },
+    { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     { type: "Founding", from, to, state },
   ];
 }

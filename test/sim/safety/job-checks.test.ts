@@ -143,7 +143,7 @@ test("an occurrence that adds a job twice violates S37", () => {
   occur(1);
   occur(2);
   expect(properties).toEqual([]);
-  occur(1);
+  occur(2);
   expect(properties).toEqual(["S37"]);
 });
 
