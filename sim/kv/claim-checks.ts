@@ -30,8 +30,8 @@ export function withDeliveries(store: KvStore): ApplicationMember {
   const deliveries = new Deliveries();
   const { stateMachine, onClient } = store;
   const query = stateMachine.query.bind(stateMachine);
-  stateMachine.query = (given, index) => {
-    const result = query(given, index);
+  stateMachine.query = (given, index, agreedTime) => {
+    const result = query(given, index, agreedTime);
     const [asked, answer] = [given as MachineQuery, result as MachineAnswer];
     if (asked.type === "worker" && answer.type === "worker")
       for (const { claim } of answer.jobs ?? [])
