@@ -29,7 +29,7 @@ export function isReminder(id: string): boolean {
 }
 
 /** The key that has the data of the last job with this id that was done. */
-export function lastRunOf(id: string): string {
+function lastRunOf(id: string): string {
   return `reminded/${id}`;
 }
 
