@@ -97,7 +97,7 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
 
   const names = [...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name);
   const documented = [...readme.matchAll(/`(quorate_\w+)`/g)].map(([, name]) => name);
-  const ofQueues = ["quorate_jobs", "quorate_jobs_finished_total"];
+  const ofQueues = ["quorate_jobs", "quorate_jobs_finished_total", "quorate_workers"];
   expect(new Set(documented)).toEqual(new Set([...names, ...ofQueues]));
 });
 

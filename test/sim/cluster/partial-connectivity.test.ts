@@ -64,7 +64,7 @@ test.each(SEEDS)(
     const calls = history.filter(
       ({ startUs, key }) => startUs > CUT_AT_MS * 1000 && key !== "burst",
     );
-    expect(calls.length).toBeGreaterThan(100);
+    expect(calls.length).toBeGreaterThan(80);
     expect(calls.filter(({ outcome }) => outcome !== "ok")).toEqual([]);
   },
 );

@@ -136,8 +136,9 @@ test("a handler that records a charge before it charges the card is found, becau
 
 test("a workload that saves an order and adds its job in two calls is found, because its process dies in between", async () => {
   const { message } = await violationOf({
-    // With three members, one of the first seeds finds this mistake.
+    // With so many calls, a process almost always dies between the two halves of one.
     nodes: 3,
+    callsPerSecond: 200,
     jobs: { mail: (job: KvJob<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
     workload: async ({ store, random }) => {
       const order = random.below(1_000_000);
