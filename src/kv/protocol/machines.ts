@@ -80,7 +80,7 @@ export type QueryContext<Tables extends TableDefinitions> = {
 };
 
 /** An object without properties. */
-// oxlint-disable-next-line typescript/no-generated-empty-object-type
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- A definition can leave out its tables, commands or queries.
 type None = Record<never, never>;
 
 type Functions<Context> = Readonly<Record<string, (context: Context, ...all: never[]) => unknown>>;
