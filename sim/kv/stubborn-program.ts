@@ -11,8 +11,10 @@ import type { Process, Step } from "./process.ts";
 
 /** All times are in milliseconds. */
 const BLOCK_MS = 0.3 * LEASE_TTL_MS;
-const MAX_IGNORING_MS = 2000;
-const GRACE_MS = 2500;
+const MAX_WITHDRAWN_MS = 2000;
+/** A worker waits a second for any aborted handler. This is so much longer that the next handler would have time to begin. */
+const TIMED_OUT_MS = 3200;
+const GRACE_MS = 3500;
 
 const CALL = { timeoutMs: 2000 };
 const SETTINGS = { maxAttempts: 2, backoff: { baseMs: 50, maxMs: 50 }, timeoutMs: 300 };
@@ -57,7 +59,8 @@ function handlerOf(process: Process, queue: KvQueue<Data>): JobHandler<Data> {
     note({ ...says(`begins the handler of ${id}`), begins: handler });
     const method = rng.pick(["cancel", "delete", undefined, undefined] as const);
     if (method !== undefined) queue[method](id, CALL).catch(() => undefined);
-    await pause(clock, rng.between(MAX_IGNORING_MS / 4, MAX_IGNORING_MS));
+    const withdrawnMs = rng.between(MAX_WITHDRAWN_MS / 4, MAX_WITHDRAWN_MS);
+    await pause(clock, method === undefined ? TIMED_OUT_MS : withdrawnMs);
     note({ ...says(`ends the handler of ${id}`), ends: handler });
   };
 }
