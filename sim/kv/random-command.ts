@@ -118,6 +118,18 @@ export function randomCommand(
   }
 }
 
+/** A schedule that no random command changes. A wall clock that jumps by up to an hour passes its occurrences again and again. */
+export const HOURLY_SCHEDULE: KvCommand = {
+  type: "set-schedule",
+  name: "hourly",
+  cron: "0 * * * *",
+  timeZone: "UTC",
+  queue: "hourly",
+  data: "0",
+  overlap: "allow",
+  catchUpMs: 3_600_000,
+};
+
 /** Draws the write of a key that expires, and that nothing overwrites. */
 export function oneTimeCode(rng: Rng, id: number): KvCommand {
   const ttlMs = rng.pick([50, 500, MAX_TTL_MS]);
