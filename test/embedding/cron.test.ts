@@ -239,3 +239,33 @@ test("a cron job with everyMs runs at the multiples of its interval", async () =
   await service.visit("00:01:00", "00:02:00", "00:03:00", "00:04:00");
   expect(service.runs).toEqual(["00:02 #1", "00:04 #1"]);
 });
+
+test("store rule 58: an occurrence that ends during a long outage does not run again", async () => {
+  const service = await start();
+  const { clock, world } = service;
+  const db = service.instance();
+  void db.cron("report", "1 0 * * *", async (job) => {
+    service.note(job);
+    await pause(clock, 20_000);
+  });
+  await service.visit("00:01");
+
+  const { cluster } = world;
+  for (const id of cluster.ids) cluster.crash(id);
+  await clock.advance(30_000);
+  for (const id of cluster.ids) await cluster.boot(id);
+  await clock.advance(40_000);
+
+  expect(service.runs).toEqual(["00:01 #1"]);
+  expect(await clock.settle(db.queue("cron/report").status())).toMatchObject({ finished: 1 });
+});
+
+test("store rule 88: an interval with a time zone is refused, because the zone would have no effect", async () => {
+  const service = await start();
+  const db = service.instance();
+  const [everyMs, timeZone] = [86_400_000, "Asia/Tokyo"];
+  const message = "timeZone has no effect with everyMs";
+  expect(() => db.cron("report", { everyMs }, service.note, { timeZone })).toThrow(message);
+  const declared = db.schedule("report", { everyMs, timeZone, queue: "q" });
+  await expect(service.clock.settle(declared)).rejects.toThrow(message);
+});

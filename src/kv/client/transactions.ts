@@ -12,7 +12,7 @@ import type { RaftError } from "../../errors.ts";
 import { anything, checkOptions, format } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
-import { isJobOperation } from "../protocol/job-operations.ts";
+import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
@@ -400,6 +400,10 @@ function failureOf(
   status: OperationResult["status"],
 ): RaftError {
   if (isRefusal(status)) return refusalError(status, write && isChange(write) ? write : {});
+  if (write?.type === "publish") {
+    const text = `the transaction cannot publish to the topic ${format(write.topic)}`;
+    return rejection("RAFT_TOO_LARGE", `${text}: ${TOO_MANY_COPIES}`);
+  }
   const problem =
     status === "wrong-type" ? "its value has another type" : "the result is too large";
   const key = write !== undefined && "key" in write ? write.key : undefined;

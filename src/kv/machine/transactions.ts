@@ -3,7 +3,12 @@
 import { detached } from "../../codec/msgpack.ts";
 import { format } from "../../util/check-options.ts";
 import type { KvCommand } from "../protocol/commands.ts";
-import { fullQueueText, isJobOperation } from "../protocol/job-operations.ts";
+import {
+  fullQueueText,
+  isJobOperation,
+  MAX_COPIES,
+  TOO_MANY_COPIES,
+} from "../protocol/job-operations.ts";
 import type { Condition } from "../protocol/keys.ts";
 import { AGAIN, isCurrent } from "../protocol/machine-calls.ts";
 import type { CallResult } from "../protocol/machine-calls.ts";
@@ -82,7 +87,8 @@ export function refusalOf(operation: TransactionOperation, cause: OperationResul
   const target = { publish: "topic", enqueue: "queue" }[type as string] ?? "key";
   const name: unknown = Reflect.get(operation, target);
   const isFull = cause.status === "full" && isJobOperation(operation);
-  const problem = isFull ? fullQueueText(operation, cause) : PROBLEMS[cause.status];
+  const other = type === "publish" ? TOO_MANY_COPIES : PROBLEMS[cause.status];
+  const problem = isFull ? fullQueueText(operation, cause) : other;
   return `tx.${type}(${format(name)}) was refused: ${problem ?? cause.status}`;
 }
 
@@ -102,8 +108,19 @@ function executeAll(
   const results: OperationResult[] = [];
   let cause: OperationResult | undefined;
   let answerBytes = 0;
+  const copies = { jobs: 0, length: 0 };
   const execute = (): boolean => {
     for (const operation of operations) {
+      if (operation.type === "publish") {
+        // The size of a command does not limit its work, because each message is copied to up to 100 queues.
+        const queues = jobs.topics.get(operation.topic)?.length ?? 0;
+        copies.jobs += queues;
+        copies.length += queues * operation.data.length;
+        if (copies.jobs > MAX_COPIES.jobs || copies.length > MAX_COPIES.length) {
+          cause = TOO_LARGE;
+          return false;
+        }
+      }
       const result = isJobOperation(operation)
         ? jobs.operate(operation, moment)
         : keys.operate(operation, moment);

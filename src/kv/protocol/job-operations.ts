@@ -18,6 +18,13 @@ export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
 /** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
 export const MAX_WAITING = 100_000;
 
+/** Maximum number of jobs that the messages of one transaction add, and the maximum total length of their data. */
+export const MAX_COPIES = { jobs: 10_000, length: 16_384_000 } as const;
+
+/** Says why a `publish` has the status "too-large". The text is replicated as the reason of a failed job. */
+export const TOO_MANY_COPIES =
+  "the messages of a transaction must add at most 10,000 jobs with 16 MB to all subscribed queues: publish fewer at a time";
+
 /** All priorities, the highest first. */
 export const PRIORITIES = ["high", "normal", "low"] as const;
 

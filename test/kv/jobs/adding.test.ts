@@ -304,3 +304,25 @@ test.each([
   const call = async (): Promise<unknown> => client.transaction({ then: [operation as never] });
   await expect(settle(call())).rejects.toThrow("is not an option");
 });
+
+test.each([
+  [101, 1],
+  [11, 16_000],
+])(
+  "store rule 43: a transaction with %i messages of %i characters for 100 queues is refused",
+  async (count, length) => {
+    const topic = client.topic("t");
+    await settle(Promise.all(Array.from({ length: 100 }, (_, at) => topic.subscribe(`q${at}`))));
+    const publish = (messages: number): Promise<void> =>
+      client.transaction((tx) => {
+        for (let at = 0; at < messages; at += 1) tx.publish("t", "x".repeat(length));
+      });
+
+    await expect(settle(publish(count))).rejects.toMatchObject({
+      code: "RAFT_TOO_LARGE",
+      message: expect.stringContaining('the topic "t"') as string,
+    });
+    await settle(publish(count - 1));
+    expect(await settle(client.queue("q7").status())).toMatchObject({ waiting: count - 1 });
+  },
+);

@@ -311,19 +311,58 @@ test("store rule 85 and store rule 86: a step can fail for good, and the saga sa
   expect(jobs.finished.latest("q", "a")).toMatchObject({ state: "undone", error: cause });
 });
 
-test("a result that is not plain data or too large fails the attempt, and the reason names the step", async () => {
+test.each([
+  ["is not plain data", { at: new Date(0) }],
+  ["is too large", "x".repeat(20_000)],
+  ["leaves no room for the next steps", "x".repeat(16_320)],
+])("store rule 50: a step has succeeded even if its result %s", async (_, result) => {
+  const { clock } = await start();
+  world.work(saga([step("flight", { run: () => result }), step("car"), step("hotel")]));
+  await world.enqueue("a");
+  await clock.advance(1_000);
+  expect(steps).toEqual(["flight", "car", "hotel"]);
+  expect(await world.counts()).toEqual({ finished: 1 });
+});
+
+test("store rule 50: a step that reads a result that could not be recorded fails, in all attempts", async () => {
   const { clock, events } = await start();
   const date = step("date", { run: () => ({ at: new Date(0) }) });
-  const long = step("long", { run: () => "x".repeat(16_380) });
-  world.work((job, tx) => saga(job.id === "a" ? [date] : [long, step("next")])(job, tx));
-  await world.enqueue("a", "b");
+  world.work(saga([date, step("next", { run: (_, { results }) => results["date"] })]));
+  await world.enqueue("a");
   await clock.advance(1_000);
-  const place = 'the result of the step "date".at';
-  expect(events).toContain(
-    `failed a 1 ${place} must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z`,
-  );
-  expect(events.join("\n")).toContain("failed b 1 the list of recorded steps must have at most");
+  const reason = `the step "date" has no result: the result.at must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z`;
+  expect(events).toContain(`failed a 1 ${reason}`);
+  expect(events).toContain(`failed a 2 ${reason}`);
+  expect(steps).toEqual(["date", "next", "next", "undo next", "undo date"]);
 });
+
+test.each([
+  ["flight", ["flight", "hotel"], { finished: 1 }],
+  ["hotel", ["flight", "hotel"], { finished: 1 }],
+  ["undo hotel", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
+  ["undo flight", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
+])(
+  "store rule 58: a saga loses no attempt if %s succeeds during a long outage",
+  async (slow, expected, counts) => {
+    const { clock, members } = await start();
+    await world.configure({ maxAttempts: 1 });
+    const wait = (): unknown => (steps.at(-1) === slow ? pause(clock, 15_000) : undefined);
+    const run = slow.startsWith("undo") ? fail : wait;
+    world.work(
+      saga([step("flight", { run: wait, undo: wait }), step("hotel", { run, undo: wait })]),
+    );
+    await world.enqueue("a");
+    await clock.advance(100);
+
+    members.stopLeader();
+    await clock.advance(60_000);
+    members.startLeader();
+    await clock.advance(5_000);
+
+    expect(steps).toEqual(expected);
+    expect(await world.counts()).toEqual(counts);
+  },
+);
 
 test("invalid steps are refused", () => {
   expect(() => saga([])).toThrow("steps must be a list of 1 to 100 steps");

@@ -94,6 +94,8 @@ export class JobAttempt implements KvJob {
   /** The end of the attempt that the handler has chosen. It also counts if the handler throws an error afterwards. */
   #end: JobEnd | undefined;
   #hasHandlerEnded = false;
+  /** Whether progress was saved after the attempt was aborted. Then the handler has stopped between two steps. */
+  #isBetweenSteps = false;
   /** Ends the time of the handler. */
   #timer: Timer | undefined;
   /** When an aborted attempt stops waiting for its handler, in milliseconds of the clock. */
@@ -138,6 +140,11 @@ export class JobAttempt implements KvJob {
     return this.#end !== undefined;
   }
 
+  /** Like `signal.aborted`, but does not count as reading the signal. */
+  get isAborted(): boolean {
+    return this.#reason !== undefined;
+  }
+
   get signal(): AbortSignal {
     if (this.#ending === undefined) {
       this.#ending = new AbortController();
@@ -177,6 +184,7 @@ export class JobAttempt implements KvJob {
       this.#attempt = 1;
       this.#startTimer();
     }
+    this.#isBetweenSteps = isSaved && this.isAborted;
     if (this.#reason !== undefined) throw this.#reason;
     if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
     this.recorded = progress;
@@ -220,6 +228,7 @@ export class JobAttempt implements KvJob {
   endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): JobEnd {
     const { claim } = this.job;
     const reason = this.#reason;
+    if (reason?.code === "RAFT_LOST" && this.#isBetweenSteps) return { claim, type: "returned" };
     // A handler that has never looked at its signal has done all of its work. The members decide whether its result still counts.
     const isComplete = reason?.code === "RAFT_LOST" && this.#ending === undefined;
     if ((reason !== undefined && !isComplete) || outcome === undefined) {

@@ -20,7 +20,7 @@ import type { JobAttempt, KvJob } from "./attempt.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { KvQueue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
-import { checkName, scheduleRules, setSchedule } from "./schedules.ts";
+import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";
 import type { ScheduleOptions } from "./schedules.ts";
 
 /** Options for `cron`. They mean the same as for a schedule, a queue and a worker. */
@@ -81,6 +81,7 @@ export class CronJobs {
     else throwIfInvalid(cronRule("the cron expression", cron));
     throwIfInvalid(anyFunction("the handler", handler));
     checkOptions(options, cronRules);
+    if (isObject(cron)) checkZoneOfInterval(options.timeZone);
     // Each occurrence would run only one of the two handlers.
     if (this.#running.get(name)?.hasEnded === false)
       throwIfInvalid([`this client already runs a cron job ${format(name)}: choose another name`]);
@@ -168,7 +169,7 @@ class RunningCron {
   async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
     const { name, handler } = this.#definition;
     const { maxAttempts } = (job as JobAttempt).job;
-    const { id, idempotencyKey, attempt, signal } = job;
+    const { id, idempotencyKey, attempt } = job;
     // If this fails, the next occurrence tries again.
     if (attempt === 1) this.#deleteOldDeadLetters().catch(() => undefined);
     // A job that was added by hand has no time in its id.
@@ -177,11 +178,21 @@ class RunningCron {
     const deadLetter = (reason: string): void => job.deadLetter(reason);
     const progress = (value: unknown): void => job.progress(value);
     const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
+    const cronJob = {
+      id,
+      idempotencyKey,
+      attempt,
+      scheduledAt,
+      deadLetter,
+      retryAfter,
+      progress,
+      // The result of a handler that has read the signal does not count if the lease was given up.
+      get signal() {
+        return job.signal;
+      },
+    };
     try {
-      return await handler(
-        { id, idempotencyKey, attempt, signal, scheduledAt, deadLetter, retryAfter, progress },
-        tx,
-      );
+      return await handler(cronJob, tx);
     } catch (error) {
       const occurrence = `for ${scheduledAt.toISOString()} (attempt ${attempt} of ${maxAttempts})`;
       if (!this.#scope.hasEnded) this.#warn(`has failed ${occurrence}: ${reasonFrom(error)}`);

@@ -3,6 +3,7 @@
  * continues after the last recorded step, and a job that fails for good can undo its steps.
  */
 
+import { RaftError } from "../../../errors.ts";
 import {
   anyFunction,
   duplicatesIn,
@@ -12,8 +13,9 @@ import {
   must,
   throwIfInvalid,
 } from "../../../util/check-options.ts";
+import { MAX_DATA_BYTES } from "../../protocol/job-operations.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
-import { JobAttempt, uuidOf } from "./attempt.ts";
+import { JobAttempt, reasonFrom, uuidOf } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import { jsonFrom } from "../../protocol/new-jobs.ts";
 
@@ -25,7 +27,7 @@ export interface SagaContext {
   readonly idempotencyKey: string;
   /** Like `KvJob.signal`. */
   readonly signal: AbortSignal;
-  /** The values that the earlier steps have returned, by name. */
+  /** The values that the earlier steps have returned, by name. Reading one that could not be recorded throws `RAFT_NO_RESULT`. */
   readonly results: Readonly<Record<string, unknown>>;
   /** Number of this attempt, starting at 1. Each `run` and each `undo` has its own count. */
   readonly attempt: number;
@@ -43,8 +45,8 @@ export interface SagaStep<Data = unknown> {
   /** A text of 1 to 64 characters. Do not rename a step while jobs are running: they become dead letters then. */
   readonly name: string;
   /**
-   * Executes the step. It can run more than once, but not after its end was recorded. Returns plain data or `undefined`. All results of a
-   * job have at most 16 KiB together.
+   * Executes the step. It can run more than once, but not after its end was recorded. Later steps get its value if it is plain data, and
+   * if all results of the job have at most 16 KiB together. With any other value, the step has succeeded, too.
    */
   readonly run: (data: Data, context: SagaContext) => unknown;
   /**
@@ -58,9 +60,15 @@ interface RecordedStep {
   readonly name: string;
   readonly hasEnded: boolean;
   readonly result?: unknown;
+  /** Says why the result could not be recorded. */
+  readonly problem?: string;
 }
 
 const MAX_STEPS = 100;
+const MAX_PROBLEM_LENGTH = 100;
+
+/** Number of bytes that results leave for the record of each later step. */
+const ROOM_OF_STEP = 150;
 
 const stepRule = group({ name: identifier, run: anyFunction, undo: anyFunction }, ["name", "run"]);
 const listRule = must(
@@ -119,10 +127,30 @@ async function run<Data>(
     await record(job, recorded, name);
     const result = await step.run(job.data, contextOf(job, name, recorded));
     if (job.hasChosenEnd) return;
-    if (result !== undefined) jsonFrom(`the result of the step ${format(name)}`, result);
-    recorded[at] = { name, hasEnded: true, ...(result !== undefined && { result }) };
+    recorded[at] = endOf(name, result, recorded, steps.length - at);
     // Otherwise, the start of the next step or the end of the job ends this step.
-    if (job.signal.aborted) await record(job, recorded);
+    if (job.isAborted) await record(job, recorded);
+  }
+}
+
+/**
+ * Returns the record of a step that has succeeded. Many steps return something by chance, such as a `Response`, so no value makes a step
+ * fail. `remaining` is the number of steps from this one on, whose records need room, too.
+ */
+function endOf(
+  name: string,
+  result: unknown,
+  recorded: readonly RecordedStep[],
+  remaining: number,
+): RecordedStep {
+  const ended = { name, hasEnded: true };
+  if (result === undefined) return ended;
+  try {
+    const bytes = Buffer.byteLength(jsonFrom("the result", result) + jsonFrom("a step", recorded));
+    if (bytes + remaining * ROOM_OF_STEP <= MAX_DATA_BYTES) return { ...ended, result };
+    return { ...ended, problem: "the results of all steps must have at most 16 KiB together" };
+  } catch (error) {
+    return { ...ended, problem: reasonFrom(error).slice(0, MAX_PROBLEM_LENGTH).toWellFormed() };
   }
 }
 
@@ -155,10 +183,23 @@ async function record(
 function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {
   const ended = recorded.filter(({ hasEnded }) => hasEnded);
   const results = Object.fromEntries(ended.map((step) => [step.name, step.result]));
+  for (const { name: earlier, problem } of ended) {
+    if (problem === undefined) continue;
+    const get = (): never => {
+      throw new RaftError(
+        "RAFT_NO_RESULT",
+        `the step ${format(earlier)} has no result: ${problem}`,
+      );
+    };
+    Object.defineProperty(results, earlier, { get });
+  }
   return {
     id: `${job.id}/${name}`,
     idempotencyKey: uuidOf(`${job.idempotencyKey}/${name}`),
-    signal: job.signal,
+    // The result of a step that has read the signal does not count if the lease was given up.
+    get signal() {
+      return job.signal;
+    },
     results,
     attempt: job.attempt,
     retryAfter: (delayMs) => job.retryAfter(delayMs),

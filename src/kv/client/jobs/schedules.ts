@@ -32,7 +32,7 @@ interface ScheduleTimes extends CallOptions {
   readonly cron?: string | undefined;
   /** Instead of `cron`: the time between two occurrences in milliseconds, at least 1,000. They are at the multiples of it since 1970. */
   readonly everyMs?: number | undefined;
-  /** The name of the time zone, such as `"Europe/Berlin"`. Default `"UTC"`. */
+  /** The name of the time zone of `cron`, such as `"Europe/Berlin"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
   /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
   readonly overlap?: "skip" | "allow" | undefined;
@@ -65,6 +65,7 @@ export async function setSchedule(
   checkOptions(options, scheduleRules, ["queue"]);
   const problem = problemOfTimes(options);
   if (problem !== undefined) throwIfInvalid([problem]);
+  if (options.everyMs !== undefined) checkZoneOfInterval(options.timeZone);
   const { cron, everyMs, timeZone = "UTC", data = {}, overlap = "skip" } = options;
   const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
   const queue = nameOf(options.queue);
@@ -86,6 +87,13 @@ export async function deleteSchedule(
 ): Promise<void> {
   checkName(name);
   await calls.call({ type: "delete-schedule", name }, options);
+}
+
+/** Refuses a time zone next to `everyMs`. The caller would expect a day to begin at local midnight. */
+export function checkZoneOfInterval(timeZone: string = "UTC"): void {
+  if (timeZone === "UTC") return;
+  const problem = "timeZone has no effect with everyMs, which counts from 1970 in UTC";
+  throwIfInvalid([`${problem}: use a cron expression for ${format(timeZone)}, or leave it out`]);
 }
 
 export function checkName(name: string): void {
