@@ -41,12 +41,20 @@ class EventLoop {
   #next = 0;
   /** When the first piece of this turn has started. */
   #sliceStart: number | undefined;
+  /** Total duration of the past slices that took too long. */
+  #blockedMs = 0;
   #isOnBreak = false;
   /** Since when pieces wait for a renewal. */
   #heldSince: number | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  /** Total time in milliseconds for which pieces have blocked the process. */
+  get blockedMs(): number {
+    const now = this.#clock.now();
+    return this.#blockedMs + (this.#isSliceOver(now) ? now - (this.#sliceStart ?? now) : 0);
   }
 
   /** Resolves with `value` when the code that waits for it may run, in the order of the calls. Without leases, returns it at once. */
@@ -78,6 +86,7 @@ class EventLoop {
 
   readonly #endSlice = (): void => {
     if (this.#isSliceOver(this.#clock.now())) this.#takeBreak();
+    this.#blockedMs = this.blockedMs;
     this.#sliceStart = undefined;
   };
 

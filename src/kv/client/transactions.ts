@@ -22,6 +22,7 @@ import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
 import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
+import { loopOf } from "./event-loop.ts";
 import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
 import type {
   Named,
@@ -185,6 +186,8 @@ export class TransactionCall {
   readonly #number: number;
   readonly #signal: AbortSignal | undefined;
   readonly #timeoutMs: number;
+  /** Returns the time that counts for the time limit, in milliseconds. */
+  readonly #now: () => number;
   readonly #deadline: number;
   #conflicts = 0;
   /** A transaction is in at most one line, so two of them never wait for each other. */
@@ -198,7 +201,11 @@ export class TransactionCall {
     this.#number = shared.turns.started;
     this.#signal = options.signal;
     this.#timeoutMs = options.timeoutMs ?? shared.settings.timeoutMs;
-    this.#deadline = shared.settings.clock.now() + this.#timeoutMs;
+    const { clock } = shared.settings;
+    const loop = loopOf(clock);
+    // Each read waits for its turn at the event loop. Ten handlers that block for a second each would use up the default limit.
+    this.#now = () => clock.now() - (options.timeoutMs === undefined ? loop.blockedMs : 0);
+    this.#deadline = this.#now() + this.#timeoutMs;
   }
 
   /** Runs the function until its result counts. */
@@ -238,7 +245,7 @@ export class TransactionCall {
     const signal = this.#signal;
     if (signal?.aborted === true)
       throw rejection("RAFT_ABORTED", "the transaction was aborted", { cause: signal.reason });
-    const restMs = this.#deadline - this.#shared.settings.clock.now();
+    const restMs = this.#deadline - this.#now();
     if (restMs > 0) return { signal, timeoutMs: restMs };
     const text = `the transaction has not succeeded within ${this.#timeoutMs} ms`;
     throw rejection("RAFT_TIMEOUT", `${text}; conflicts with other writes: ${this.#conflicts}`);

@@ -81,3 +81,23 @@ test.each(["call", "lock", "watch"] as const)(
     await members.stop();
   },
 );
+
+test("store rule 56: the default time limit of a transaction leaves out the time in which other handlers block", async () => {
+  const members = await World.start();
+  const { clock } = members.cluster;
+  const client = members.client("n1");
+  const queue = client.queue("q");
+  await clock.settle(queue.enqueueMany(idsUpTo(10).map((id) => ({ id, data: 1, maxAttempts: 1 }))));
+
+  void queue.work(async ({ id }) => {
+    await client.transaction(async (tx) => {
+      await tx.get(id);
+      clock.leap(2_000);
+      tx.put(id, 1);
+    });
+  });
+  await clock.advance(60_000);
+
+  expect(await clock.settle(queue.status())).toMatchObject({ finished: 10, dead: 0 });
+  await members.stop();
+});
