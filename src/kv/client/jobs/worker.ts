@@ -265,8 +265,7 @@ class Registration {
     );
     attempt.onReport = (claim, report) => this.#reports.add(claim, report);
     this.#attempts.set(attempt, undefined);
-    const about = { queue, id: job.id, attempt: job.attempt };
-    reportJob({ ...about, type: "started" });
+    reportJob({ type: "started", queue, id: job.id, attempt: job.attempt });
     const tx = new CollectedWrites(ids);
     const outcome = await attempt.run(() => {
       const handling = outcomeOf(() => handler(attempt, tx));
@@ -277,7 +276,8 @@ class Registration {
     if (outcome === undefined) await this.#abandon(attempt);
     const end = attempt.endAfter(outcome, tx.operations);
     const news = attempt.newsAfter(end, await this.#finish(end));
-    reportJob({ ...about, ...news, ...outcome });
+    // In Node 20, a literal that begins with a spread and then gains fields is 25 times slower.
+    reportJob({ queue, id: job.id, attempt: job.attempt, ...news, ...outcome });
     this.#attempts.delete(attempt);
     this.#noteIdle();
   }
