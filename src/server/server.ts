@@ -64,6 +64,13 @@ export interface ClientCommand {
   readonly isAbandoned: () => boolean;
 }
 
+/** The client of a query, for work that must end when its connection closes. A member that stops closes all connections. */
+export interface Reader {
+  hasGone: boolean;
+  /** Each of these is called when the connection closes. */
+  readonly onGone: Set<() => void>;
+}
+
 /** Takes over commands of clients. It proposes them itself, perhaps later or with another payload, and ends each one through its handler. */
 export interface Rewriter {
   /** Must not throw, whatever the bytes are. */
@@ -75,7 +82,7 @@ export interface Rewriter {
 export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> {
   readonly clock: Clock;
   /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
-  readonly parseQuery: (value: unknown) => Query;
+  readonly parseQuery: (value: unknown, reader: Reader) => Query;
   /**
    * Converts the result of a command to plain data for the client. If it throws, the client receives `RAFT_INTERNAL` with an
    * unknown outcome. If the returned value cannot be encoded, the connection is closed.
@@ -187,6 +194,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #maxOutstanding: number;
   readonly #shared: SharedState;
   readonly #backup: BackupSender;
+  readonly #reader: Reader = { hasGone: false, onGone: new Set() };
   /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
   #lastId = -1;
   /** Number of requests that the node has not answered, except those that wait. */
@@ -249,6 +257,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#closed = true;
     this.#shared.connections.delete(this);
     for (const cancel of this.#waiting.values()) cancel(CANCELLED);
+    this.#reader.hasGone = true;
+    for (const end of this.#reader.onGone) end();
     this.#backup.end();
     this.#reportTimer?.cancel();
     this.#responses = [];
@@ -402,7 +412,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   #read(id: number, value: unknown, type: ReadType): void {
     let query: Query;
     try {
-      query = this.#options.parseQuery(value);
+      query = this.#options.parseQuery(value, this.#reader);
     } catch (error) {
       if (!isRaftError(error)) throw error;
       this.#respond({ type: "failed", id, error });

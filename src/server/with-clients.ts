@@ -112,10 +112,10 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 /** The hooks with which the leader of the store replaces the call of a machine by its effects. */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional"> {
   /** Called once for a node, when its first client connects. */
-  readonly serverOf?: (
-    host: ClientHost<Query>,
-  ) => Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter">;
+  readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
 }
+
+type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter">;
 
 /** Like `withClients`, for valid options. */
 export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
@@ -137,7 +137,8 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
     clock,
     maxOutstanding,
     timeline,
-    parseQuery: parseQuery ?? ((value: unknown) => value as Query),
+    parseQuery: (value: unknown) =>
+      parseQuery === undefined ? (value as Query) : parseQuery(value),
     // The result in it was encoded when the session kept it.
     toPlain: packSessionResult,
     answerToPlain: encode,
@@ -150,8 +151,9 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   };
   const keep = (result: Result): Result => encode(result) as Result;
   const machine = withSessions(stateMachine, { ...sessions, keep, isProvisional }, timeline);
-  const servers = new WeakMap<object, typeof server>();
-  const serverFor = (host: ClientHost<Query>): typeof server => {
+  type Server = Omit<typeof server, "parseQuery"> & OwnServer<Query>;
+  const servers = new WeakMap<object, Server>();
+  const serverFor = (host: ClientHost<Query>): Server => {
     const found = servers.get(host) ?? { ...server, ...serverOf?.(host) };
     servers.set(host, found);
     return found;

@@ -42,6 +42,7 @@ const careless = defineMachine("careless", {
       const [first, second] = [counts.range(), counts.range({ limit })];
       return [await first, await second];
     },
+    never: () => new Promise<never>(() => undefined),
     async poll({ counts }) {
       while (!(await Promise.resolve(counts.has("n")))) world.cluster.clock.leap(0.01);
     },
@@ -69,6 +70,31 @@ test("the member gets time of its own between slow commands and queries (embeddi
   const pauses = blocks.slice(1).map(({ from }, at) => from - (blocks[at]?.to ?? 0));
   expect(pauses).toHaveLength(5);
   expect(Math.min(...pauses)).toBeGreaterThanOrEqual(10);
+});
+
+test("queries that wait for their turn are dropped when their client has gone", async () => {
+  const { slowQuery } = await start();
+  const { clock } = world.cluster;
+  const gone = world.client((await world.cluster.leader()).id);
+  const calls = Promise.allSettled(
+    Array.from({ length: 50 }, () => gone.use(careless).slowQuery()),
+  );
+  while (blocks.length === 0) await clock.advance(1);
+
+  await done(Promise.all([gone.close(), calls]));
+  await done(slowQuery());
+
+  expect(blocks.length).toBeLessThan(5);
+});
+
+test("a query that never ends leaves no timer when its member stops (embedding rule 17)", async () => {
+  const { never } = await start();
+  never().catch(() => undefined);
+  await world.cluster.clock.advance(100);
+
+  await world.cluster.stop();
+
+  expect(await world.stop()).toBe(0);
 });
 
 test("an async query that reads in a loop is interrupted at the time limit (embedding rule 9)", async () => {

@@ -1,7 +1,9 @@
 /** Runs the queries of machines, on any member. Each one reads a view of the keys, so it sees one log index while later commands are applied. */
 
 import { rejection } from "../../errors.ts";
+import type { Timer } from "../../interfaces/clock.ts";
 import { Wait } from "../../interfaces/waiting.ts";
+import type { Reader } from "../../server/server.ts";
 import { checkOptions } from "../../util/check-options.ts";
 import { isPromise } from "../../util/promises.ts";
 import type { VisitQuery } from "../machine/machine.ts";
@@ -29,25 +31,27 @@ interface Query extends Task {
   readonly view: View;
   readonly end: (outcome: CallOutcome) => void;
   hasEnded: boolean;
+  /** Ends an `async` query that takes too long. */
+  timer?: Timer;
 }
 
 export class QueryRunner {
   readonly #runner: Runner;
-  readonly #waiting: Query[] = [];
+  #waiting: Query[] = [];
 
   constructor(runner: Runner) {
     this.#runner = runner;
   }
 
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
-  queryFor(target: Target): VisitQuery {
+  queryFor(target: Target, reader: Reader): VisitQuery {
     const machine = this.#runner.machines.get(target.machine);
     if (isKnown(machine, "queries", target))
       return {
         type: "visit",
         start: `${machine.name}/`,
         end: endOfPrefix(`${machine.name}/`),
-        visit: (keys) => this.#ask(machine, target, keys.view(machine.name)),
+        visit: (keys) => this.#ask(machine, target, keys.view(machine.name), reader),
       };
     const { id, role, leaderHint: leader } = this.#runner.host.status();
     if (role === "leader") throw unknownError(target, machine !== undefined, id);
@@ -55,14 +59,24 @@ export class QueryRunner {
     throw rejection("RAFT_NOT_LEADER", text, { leader });
   }
 
-  async #ask(machine: Machine, target: Target, view: View): Promise<CallAnswer | Wait> {
+  async #ask(
+    machine: Machine,
+    target: Target,
+    view: View,
+    reader: Reader,
+  ): Promise<CallAnswer | Wait> {
     const label = `${target.machine}.${target.name}`;
     const outcome = await new Promise<CallOutcome>((resolve) => {
       const end = (value: CallOutcome): void => {
         query.hasEnded = true;
+        query.timer?.cancel();
+        reader.onGone.delete(abandon);
         resolve(value);
       };
-      const query = { machine, target, view, label, end, wasSlow: false, hasEnded: false };
+      const abandon = (): void => end(thrown(rejection("RAFT_ABORTED", "the client has gone")));
+      const query: Query = { machine, target, view, label, end, wasSlow: false, hasEnded: false };
+      if (reader.hasGone) return abandon();
+      reader.onGone.add(abandon);
       if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#turn());
     });
     view.close();
@@ -76,21 +90,24 @@ export class QueryRunner {
 
   #turn(): void {
     const { clock, host, timeLimit } = this.#runner;
+    this.#waiting = this.#waiting.filter(({ hasEnded }) => !hasEnded);
+    if (this.#waiting.length === 0) return;
     if (timeLimit.isResting) return timeLimit.defer(() => this.#turn());
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
     const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
     const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
     if (this.#waiting.length > 0) timeLimit.defer(() => this.#turn());
-    for (const [at, { label, end }] of started.entries()) {
+    for (const [at, query] of started.entries()) {
+      const { label, end } = query;
       const result = results[at] ?? thrown(timeLimit.error(label));
       if (!isPromise(result)) {
         end(result);
         continue;
       }
-      const timer = clock.setTimer(MAX_QUERY_MS, () =>
+      query.timer = clock.setTimer(MAX_QUERY_MS, () =>
         end(thrown(rejection("RAFT_QUERY_FAILED", `${label} took more than ${MAX_QUERY_MS} ms`))),
       );
-      void result.then(end).then(() => timer.cancel());
+      void result.then(end);
     }
   }
 
