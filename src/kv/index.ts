@@ -124,15 +124,3 @@ export type {
 export { STORE_NAME } from "./protocol/commands.ts";
 export { kvStore } from "./store.ts";
 export type { KvStore, KvStoreOptions } from "./store.ts";
-
-export { defineMachine, table } from "./protocol/machines.ts";
-export type {
-  CommandContext,
-  CommandTable,
-  Machine,
-  MachineClient,
-  QueryContext,
-  QueryTable,
-  TableDefinition,
-  TableRangeOptions,
-} from "./protocol/machines.ts";

@@ -266,6 +266,17 @@ describe("commands", () => {
     expect(String(await failure(call(client, odd, "date")))).toContain("value.at must be plain");
   });
 
+  test("a command refuses the keys that the client of its table refuses (embedding rule 5)", async () => {
+    const client = await start();
+
+    for (const key of ["", undefined as never]) {
+      const ofCommand = await failure(client.use(shop).add(key));
+      const ofTable = await failure(client.table(shop, "counts").get(key));
+      for (const error of [ofCommand, ofTable])
+        expect(String(error)).toContain("shop/counts/: a key must be a non-empty string");
+    }
+  });
+
   test("the signal of use applies to each call (embedding rule 8)", async () => {
     const { add, count } = (await start()).use(shop, { signal: AbortSignal.abort() });
 

@@ -7,7 +7,7 @@ import { rejection } from "../../errors.ts";
 import { format, isObject, must, oneOf, throwIfInvalid } from "../../util/check-options.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
-import { prefixOfTable } from "../protocol/machines.ts";
+import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { isKey } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
@@ -60,6 +60,7 @@ const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && 
  */
 export class KvTable<Value> {
   readonly name: string;
+  readonly #prefix: string;
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
 
@@ -67,12 +68,13 @@ export class KvTable<Value> {
   constructor(keys: KeyCalls, calls: Calls, name: string) {
     throwIfInvalid(nameRule("the name of a table", name));
     this.name = name;
+    this.#prefix = `${name}/`;
     this.#keys = keys;
     this.#calls = calls;
   }
 
   async get(key: string, options?: ReadCallOptions): Promise<KvRead<Value>> {
-    return (await this.#keys.get(keyIn(this, key), options)) as KvRead<Value>;
+    return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
   }
 
   async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange<Value>> {
@@ -92,11 +94,15 @@ export class KvTable<Value> {
   }
 
   async put(key: string, value: Value, options?: PutOptions): Promise<KvWrite<Value>> {
-    return (await this.#keys.put(keyIn(this, key), value as KvValue, options)) as KvWrite<Value>;
+    return (await this.#keys.put(
+      keyIn(this.#prefix, key),
+      value as KvValue,
+      options,
+    )) as KvWrite<Value>;
   }
 
   async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
-    return (await this.#keys.delete(keyIn(this, key), options)) as KvWrite<Value>;
+    return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as KvWrite<Value>;
   }
 
   async compareAndSet(
@@ -107,7 +113,7 @@ export class KvTable<Value> {
   ): Promise<KvWrite<Value>> {
     const [before, after] = [expected as Expectation<KvValue>, value as KvValue | undefined];
     return (await this.#keys.compareAndSet(
-      keyIn(this, key),
+      keyIn(this.#prefix, key),
       before,
       after,
       options,
@@ -116,14 +122,14 @@ export class KvTable<Value> {
 
   watch(options: TableWatchOptions = {}): AsyncIterableIterator<KvEvent<Value>> {
     const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
-    return watch(this.#calls, all, `${this.name}/`) as AsyncIterableIterator<KvEvent<Value>>;
+    return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<KvEvent<Value>>;
   }
 
   /** Without `prefix`, the cache has the whole table. */
   cache(
     options: CallOptions & { readonly prefix?: string | undefined } = {},
   ): Promise<KvCache<Value>> {
-    return loadCache(this.#calls, { ...options, prefix: options.prefix ?? "" }, `${this.name}/`);
+    return loadCache(this.#calls, { ...options, prefix: options.prefix ?? "" }, this.#prefix);
   }
 }
 
@@ -136,11 +142,4 @@ export function nameIn(machine: Machine | string, table: string): string {
     );
   throwIfInvalid(oneOf(...Object.keys(machine.tables))("the name of the table", table));
   return prefixOfTable(machine, table).slice(0, -1);
-}
-
-/** Returns the key of the store for a key of a table. Throws `RAFT_INVALID_COMMAND`. */
-export function keyIn(table: { readonly name: string }, key: string): string {
-  // Otherwise `undefined` would become a part of a valid key.
-  if (typeof key === "string" && key !== "") return `${table.name}/${key}`;
-  throw rejection("RAFT_INVALID_COMMAND", `a key must be a non-empty string, not ${format(key)}`);
 }

@@ -14,6 +14,7 @@ import type { Rules } from "../../util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
+import { keyIn } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
@@ -33,7 +34,6 @@ import type {
 } from "../protocol/new-jobs.ts";
 import { readKey, stored } from "./keys.ts";
 import type { KvRead } from "./keys.ts";
-import { keyIn } from "./table.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../util/scope.ts";
@@ -122,8 +122,8 @@ export class CollectedWrites implements TransactionWrites {
 
   table<Value>(table: KvTable<Value>): TableWrites<Value> {
     return {
-      put: (key, value, expiry) => this.put(keyIn(table, key), value, expiry),
-      delete: (key) => this.delete(keyIn(table, key)),
+      put: (key, value, expiry) => this.put(keyIn(`${table.name}/`, key), value, expiry),
+      delete: (key) => this.delete(keyIn(`${table.name}/`, key)),
     };
   }
 
@@ -347,7 +347,7 @@ class Attempt {
       get: async (key: string) => this.#get(key),
       table: <Value>(table: KvTable<Value>): TableInTransaction<Value> => ({
         ...writesTo(table),
-        get: async (key) => (await this.#get(keyIn(table, key))) as Value | undefined,
+        get: async (key) => (await this.#get(keyIn(`${table.name}/`, key))) as Value | undefined,
       }),
     });
   }

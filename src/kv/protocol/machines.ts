@@ -10,8 +10,10 @@ import {
 } from "../../util/check-options.ts";
 import type { Rule } from "../../util/check-options.ts";
 import type { RangeOptions } from "./keys.ts";
+import { orInvalid } from "./new-jobs.ts";
 import type { JobOptions, MessageOptions, QueueDefinition } from "./new-jobs.ts";
 import type { Plain } from "./plain-data.ts";
+import { keyFrom } from "./values.ts";
 
 declare const VALUE: unique symbol;
 
@@ -223,6 +225,12 @@ export const machineRule = must<Machine>("a result of defineMachine", isMachine)
 /** Returns the beginning of the keys of a table. */
 export function prefixOfTable(machine: Pick<Machine, "name">, name: string): string {
   return `${machine.name}/${name}/`;
+}
+
+/** Returns the key of the store for a key of the table with this prefix. Throws `RAFT_INVALID_COMMAND`. */
+export function keyIn(prefix: string, key: unknown): string {
+  // The first check keeps `undefined` from becoming a part of a valid key.
+  return orInvalid(() => keyFrom(prefix + keyFrom(key)), `${prefix}: `);
 }
 
 function isMachine(value: unknown): value is Machine {

@@ -10,13 +10,12 @@ import type { VisitQuery } from "../machine/machine.ts";
 import type { View } from "../machine/views.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
-import { prefixOfTable } from "../protocol/machines.ts";
+import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine, QueryTable, TableRangeOptions } from "../protocol/machines.ts";
 import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../protocol/values.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
-import { keyIn } from "./run.ts";
 import type { Task } from "./time-limit.ts";
 
 /** Maximum duration of an `async` query in milliseconds. */

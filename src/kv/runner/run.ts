@@ -1,18 +1,18 @@
 /** One run of a command. It changes nothing: it records what the command reads, and what it would write. */
 
 import { rejection } from "../../errors.ts";
-import { anything, checkOptions, format } from "../../util/check-options.ts";
+import { anything, checkOptions } from "../../util/check-options.ts";
 import { isPromise } from "../../util/promises.ts";
 import type { KvCommand } from "../protocol/commands.ts";
 import type { JobOperation } from "../protocol/job-operations.ts";
 import { readOf } from "../protocol/machine-calls.ts";
 import type { CallOutcome, Read } from "../protocol/machine-calls.ts";
-import { prefixOfTable } from "../protocol/machines.ts";
+import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { CommandJobs, CommandTable, Machine } from "../protocol/machines.ts";
 import { enqueueOperation, jobOperation, messageRules, orInvalid } from "../protocol/new-jobs.ts";
 import { MAX_TRANSACTION_ITEMS, operationRule } from "../protocol/transactions.ts";
 import type { TransactionOperation } from "../protocol/transactions.ts";
-import { fromStored, keyFrom, lengthOf, toStored } from "../protocol/values.ts";
+import { fromStored, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
 
@@ -163,13 +163,6 @@ export class Run {
     }
     this.#bytes += bytes;
   }
-}
-
-/** Returns the key of the store for a key of a table. Throws `RAFT_INVALID_COMMAND`. */
-export function keyIn(prefix: string, key: unknown): string {
-  if (typeof key === "string") return orInvalid(() => keyFrom(prefix + key), `${prefix}: `);
-  const text = `a key of the table ${prefix} must be a string, not ${format(key)}`;
-  throw rejection("RAFT_INVALID_COMMAND", text);
 }
 
 function bytesOf(operation: TransactionOperation): number {
