@@ -120,7 +120,7 @@ export function continueChange(state: RaftState, leadership: Leadership): void {
     appendConfiguration(state, leadership, next);
 }
 
-/** Returns what the change in progress waits for; `undefined` if there is none or if this server is not the leader. */
+/** Returns what the change in progress waits for; `undefined` if no change is in progress or if this server is not the leader. */
 export function obstacleOf(state: RaftState): Obstacle | undefined {
   const next = nextConfiguration(configurationOf(state));
   if (next === undefined || state.leadership === undefined) return undefined;
@@ -171,7 +171,7 @@ function obstacleTo(
     : { type: "silence", members: silent };
 }
 
-/** Starts a round for the new voters if there is none or if it has lasted an election timeout. */
+/** Starts a round for the new voters if no round is running, or if the current one has lasted an election timeout. */
 function startRound(state: RaftState, leadership: Leadership): void {
   const { catchUp } = leadership;
   if (catchUp !== undefined && state.now - catchUp.startedAt < state.options.electionTimeoutMs)

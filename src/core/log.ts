@@ -199,7 +199,7 @@ export function shrinkTail(log: Log, floor: LogIndex, maxBytes: number): void {
 /**
  * Returns the last entry at or below `index` whose term is at most `term`. If another log has an entry with `term` at
  * `index`, this is the last entry that the two logs can have in common (end of section 5.3). Returns the last
- * compacted entry if there is none.
+ * compacted entry if no entry matches.
  */
 export function lastAtMost(log: Log, index: LogIndex, term: Term): EntryId {
   let end = Math.min(index, log.lastIndex);

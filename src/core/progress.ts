@@ -72,7 +72,7 @@ export interface Progress {
   /** In `snapshot`: the snapshot that is being sent. */
   snapshot: SnapshotMeta | undefined;
   /**
-   * The first index of the storage read that is in progress for this member; `undefined` if there is none. There is
+   * The first index of the storage read that is in progress for this member; `undefined` if no read is in progress. There is
    * at most one such read per member.
    */
   reading: LogIndex | undefined;

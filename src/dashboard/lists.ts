@@ -47,7 +47,7 @@ function skipsOf({ name, skipped, lastSkipped, isQueueFull }: KvListedSchedule):
   return [`Schedule ${name}: ${skipped} skipped, last at ${last}.`];
 }
 
-/** Returns the time until the next delayed job is due, or `undefined` if there is none. */
+/** Returns the time until the next delayed job is due, or `undefined` if no job is delayed. */
 export function nextDueIn(jobs: readonly Pick<KvJobInfo, "state" | "dueAt">[]): number | undefined {
   const times = jobs.filter(({ state }) => state === "delayed").map(({ dueAt }) => Number(dueAt));
   return times.length === 0 ? undefined : Math.max(0, Math.min(...times) - systemClock.wallTime());

@@ -105,7 +105,7 @@ export interface StateMachine<
 /** Returns the payload that `apply` receives instead of this one. */
 export type Stamper = (payload: Uint8Array) => Uint8Array;
 
-/** Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if there is none. */
+/** Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if no majority agrees. */
 export type AgreedTime = () => number | undefined;
 
 /** The treatment of a command while the disk of a voter has no room for new data. */
@@ -135,7 +135,7 @@ export function whenDiskIsFull(
  */
 export interface DurableState {
   /**
-   * Opens the state. Resolves with the log index of its last flush, or with 0 if there is none: the state is empty then.
+   * Opens the state. Resolves with the log index of its last flush, or with 0 if it was never flushed: the state is empty then.
    * `storeId` identifies the member's log. Called once, before all other methods of the machine. Rejects with `RAFT_LOCKED` if
    * another process uses the state, with `RAFT_FORMAT_VERSION` if this version does not support it, or if the disk fails. Nothing
    * stays open after a rejection.
@@ -210,7 +210,7 @@ export interface LedCluster {
    */
   readonly formatVersion: number | undefined;
   /**
-   * The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` if there is none, or if the state machine has
+   * The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` if no majority agrees, or if the state machine has
    * no `stamper`.
    */
   readonly wallTime?: number | undefined;

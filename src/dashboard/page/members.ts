@@ -171,7 +171,7 @@ function createSpan({ span: { from, state, term } }: ShownSpan): Row<ShownSpan> 
 
 // The line that says why an action has failed.
 
-/** Shows a problem, or hides the last one if there is none. */
+/** Shows a problem. With `undefined`, hides the message. */
 function showMessage(problem: string | undefined): void {
   const place = find("#message");
   setText(place, problem ?? "");

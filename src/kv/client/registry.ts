@@ -195,7 +195,7 @@ export class KvService implements Disposable {
   }
 
   /**
-   * Returns the less loaded of two random instances, or `undefined` if there is none. If all clients picked the instance
+   * Returns the less loaded of two random instances, or `undefined` if the service has no instance. If all clients picked the instance
    * with the lowest load, it would get all requests until it reports a higher load.
    */
   pick({ except }: PickOptions = {}): ServiceInstance | undefined {

@@ -252,7 +252,7 @@ export function describeObstacle(obstacle: Obstacle): string {
   }
 }
 
-/** Returns the cluster that the member belongs to according to its disk, or `""` if there is none. */
+/** Returns the cluster that the member belongs to according to its disk, or `""` if the disk names no cluster. */
 export function clusterUidOf({ configurations, log }: Readonly<RaftState>): string {
   return log.durableIndex > 0 ? activeConfiguration(configurations).clusterUid : "";
 }

@@ -102,7 +102,7 @@ export class Segments {
   }
 
   /**
-   * Prepares the segment after the current one, if there is none. Must not be called before the current one has a record:
+   * Prepares the segment after the current one, unless it exists. Must not be called before the current one has a record:
    * otherwise, two segments without records would be no sign of lost data.
    */
   prepare(): void {

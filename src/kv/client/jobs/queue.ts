@@ -383,7 +383,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
   }
 
   /**
-   * Cancels the job with this id. Returns false if there is none, or only a dead letter. The steps of a saga are undone.
+   * Cancels the job with this id. Returns false if the job does not exist or is a dead letter. The steps of a saga are undone.
    *
    * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler, but jobs with the same
    * key or id do, for up to the `graceMs` of the worker. Until then, the job counts as running.

@@ -48,7 +48,7 @@ interface List {
   bytes: number;
   /** The position of the last job that was added. */
   position: number;
-  /** The cluster time at which the first job is deleted, or 0 if there is none. */
+  /** The cluster time at which the first job is deleted, or 0 if there are no jobs. */
   deadline: number;
 }
 

@@ -164,7 +164,7 @@ export class Jobs {
   }
 
   /**
-   * Cancels or deletes a job, and deletes its successor. Returns false if there is none. A running job keeps its claim, its key and its id
+   * Cancels or deletes a job, and deletes its successor. Returns false if the job does not exist. A running job keeps its claim, its key and its id
    * until its worker ends the claim or is lost, because its handler may still run.
    */
   withdraw(jobKey: string, how: Withdrawal, moment: Moment): boolean {

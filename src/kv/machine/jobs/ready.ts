@@ -29,7 +29,7 @@ export class ReadyJobs {
     job.next = next;
   }
 
-  /** Removes the job that starts next, and returns its key. Returns `undefined` if there is none. */
+  /** Removes the job that starts next, and returns its key. Returns `undefined` if no job is ready. */
   take(queue: Queue): string | undefined {
     const isForOldest = queue.started % OLDEST_EVERY === OLDEST_EVERY - 1;
     const level = isForOldest ? this.#oldest(queue) : queue.ready.find(hasJobs);
