@@ -94,7 +94,7 @@ export class JobAttempt implements KvJob {
   /** The end of the attempt that the handler has chosen. It also counts if the handler throws an error afterwards. */
   #end: JobEnd | undefined;
   #hasHandlerEnded = false;
-  /** Whether progress was saved after the attempt was aborted. Then the handler has stopped between two steps. */
+  /** Whether the handler waits for `record`, or was stopped by it. Then no step is to blame if the lease is given up. */
   #isBetweenSteps = false;
   /** Ends the time of the handler. */
   #timer: Timer | undefined;
@@ -179,15 +179,16 @@ export class JobAttempt implements KvJob {
    * aborted, but even then tries to save the progress.
    */
   async record(progress: string, step: string | undefined): Promise<void> {
+    this.#isBetweenSteps = true;
     const isSaved = await this.#save(progress, step);
     if (isSaved && step !== undefined) {
       this.#attempt = 1;
       this.#startTimer();
     }
-    this.#isBetweenSteps = isSaved && this.isAborted;
     if (this.#reason !== undefined) throw this.#reason;
     if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
     this.recorded = progress;
+    this.#isBetweenSteps = false;
   }
 
   /** Starts the handler and waits for it. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
