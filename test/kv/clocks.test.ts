@@ -77,7 +77,7 @@ async function everyMinute({ cluster, clock, db }: World): Promise<() => Promise
 }
 
 test.each([8 * HOUR, -8 * HOUR, 90_000])(
-  "store rule 75: schedules and keys follow the majority while the leader's clock is wrong by %d ms",
+  "store rule 86: schedules and keys follow the majority while the leader's clock is wrong by %d ms",
   async (errorMs) => {
     const world = await start(3);
     const { cluster, clock, db, errors, leader } = world;
@@ -102,7 +102,7 @@ test.each([8 * HOUR, -8 * HOUR, 90_000])(
   },
 );
 
-test("store rule 75: if one member is down and the clock of another jumps, the steady clock counts", async () => {
+test("store rule 86: if one member is down and the clock of another jumps, the steady clock counts", async () => {
   const world = await start(3);
   const { cluster, clock, errors, leader, others } = world;
   const untilNext = await everyMinute(world);
@@ -116,7 +116,7 @@ test("store rule 75: if one member is down and the clock of another jumps, the s
   expect(await untilNext()).toBeLessThanOrEqual(60_000);
 });
 
-test("store rule 75: while no majority agrees on the time, writes go on and no key ends early", async () => {
+test("store rule 86: while no majority agrees on the time, writes go on and no key ends early", async () => {
   const { cluster, clock, db, errors, restart } = await start(3);
   await clock.settle(db.put("before", "1", { ttlMs: HOUR }));
   errors.set("n1", 8 * HOUR);
@@ -133,7 +133,7 @@ test("store rule 75: while no majority agrees on the time, writes go on and no k
 });
 
 test.each([1, 3])(
-  "store rule 76: a cluster of %d recovers after all clocks were wrong",
+  "store rule 87: a cluster of %d recovers after all clocks were wrong",
   async (size) => {
     const world = await start(size);
     const { cluster, clock, errors } = world;
@@ -167,7 +167,7 @@ const OBSERVERS: Record<string, (db: KvClient) => Promise<boolean>> = {
 test.each(
   Object.entries(OBSERVERS).flatMap(([name, sees]) => [1, 3].map((size) => ({ name, sees, size }))),
 )(
-  "store rule 77: $name sees no key whose lifetime ended while all $size members were down",
+  "store rule 88: $name sees no key whose lifetime ended while all $size members were down",
   async ({ sees, size }) => {
     const { clock, db, restart } = await start(size);
     await clock.settle(db.use(codes).add("a"));
@@ -178,7 +178,7 @@ test.each(
   },
 );
 
-test("store rules 1 and 77: a key lasts for its lifetime on each member, however often the cluster restarts", async () => {
+test("store rules 1 and 88: a key lasts for its lifetime on each member, however often the cluster restarts", async () => {
   const { cluster, clock, db, connect, restart } = await start(3);
   await clock.settle(db.put("code", "1", { ttlMs: 30_000 }));
   const end = clock.now() + 30_000;
@@ -196,7 +196,7 @@ test("store rules 1 and 77: a key lasts for its lifetime on each member, however
   expect(await read()).toEqual([undefined, undefined, undefined]);
 });
 
-test("store rule 78: only a read of an overdue key waits, and a local read never does", async () => {
+test("store rule 89: only a read of an overdue key waits, and a local read never does", async () => {
   const { cluster, clock, db, errors, leader, others, connect } = await start(3);
   const [follower = ""] = others;
   const reader = connect(follower);
@@ -219,7 +219,7 @@ test("store rule 78: only a read of an overdue key waits, and a local read never
   });
 });
 
-test("store rule 79: increment with ttlMs counts within a window that begins with the key", async () => {
+test("store rule 90: increment with ttlMs counts within a window that begins with the key", async () => {
   const { clock, db } = await start(1);
   const count = async () => (await clock.settle(db.increment("n", 1, { ttlMs: 1_000 }))).value;
   await clock.settle(db.transaction((tx) => tx.increment("n", 1, { ttlMs: 1_000 })));

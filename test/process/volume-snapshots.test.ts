@@ -11,7 +11,7 @@ import { Machines } from "./machines.ts";
 const PATIENT = { timeout: PATIENCE_MS };
 
 test(
-  "store rule 54: clients refuse a cluster that was started from copies, and go on with higher tokens after recover --copies",
+  "store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens after recover --copies",
   { timeout: 120_000 },
   async () => {
     const snapshots = await temporaryFolder();

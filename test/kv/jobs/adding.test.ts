@@ -26,7 +26,7 @@ beforeEach(async () => {
 
 afterEach(() => world.stop());
 
-test("store rule 63: configure changes only what it is given, and null selects the default", async () => {
+test("store rule 52: configure changes only what it is given, and null selects the default", async () => {
   await settle(queue.configure({ maxAttempts: 10, maxRunning: 20, backoff: { maxMs: 5_000 } }));
   await settle(queue.configure({ timeoutMs: 60_000, backoff: { baseMs: 7 } }));
   expect(await settle(client.listQueues())).toMatchObject([
@@ -42,7 +42,7 @@ test("store rule 63: configure changes only what it is given, and null selects t
   expect(await settle(client.listQueues())).toMatchObject([{ maxMs: 2 * HOUR }]);
 });
 
-test("store rule 63: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {
+test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {
   const declare = async (overlap: "skip" | "allow"): Promise<unknown> => {
     void world.client("n2").cron("report", "0 0 1 1 *", () => undefined, { overlap });
     await pass();
@@ -87,7 +87,7 @@ const WAYS: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 test.each(Object.entries(WAYS))(
-  "store rule 64: %s adds a job although its id is a dead letter, and redrive does not run the old data",
+  "store rule 53: %s adds a job although its id is a dead letter, and redrive does not run the old data",
   async (_, add) => {
     const attempts = record(buryOld);
     await settle(queue.enqueue("old", { id: "a" }));
@@ -102,7 +102,7 @@ test.each(Object.entries(WAYS))(
   },
 );
 
-test("store rule 64: a job that dies after a later one with its id was added is not redriven", async () => {
+test("store rule 53: a job that dies after a later one with its id was added is not redriven", async () => {
   const attempts = record((job) => sleep(2_000).then(() => buryOld(job)));
   await settle(queue.enqueue("old", { id: "a" }));
   await pass();
@@ -113,7 +113,7 @@ test("store rule 64: a job that dies after a later one with its id was added is 
   expect(dataOf(attempts)).toEqual(["old", "new"]);
 });
 
-test("store rule 64: redrive runs only the latest dead letter of an id, and repetitions do not pile up", async () => {
+test("store rule 53: redrive runs only the latest dead letter of an id, and repetitions do not pile up", async () => {
   const attempts = record((job) => job.deadLetter("broken"));
   for (const data of [1, 2, 2, 2]) {
     await settle(queue.enqueue(data, { id: "a" }));
@@ -126,7 +126,7 @@ test("store rule 64: redrive runs only the latest dead letter of an id, and repe
   expect(dataOf(attempts)).toEqual([1, 2, 2, 2, 2]);
 });
 
-test("store rule 65: the last enqueue of an id sets its time, both later and earlier", async () => {
+test("store rule 54: the last enqueue of an id sets its time, both later and earlier", async () => {
   const attempts = record();
   const tomorrow = new Date(world.cluster.clock.wallTime() + 24 * HOUR);
   await settle(queue.enqueue("later", { id: "a", delayMs: 2_000 }));
@@ -139,7 +139,7 @@ test("store rule 65: the last enqueue of an id sets its time, both later and ear
   expect(await settle(queue.status())).toMatchObject({ delayed: 1, waiting: 0 });
 });
 
-test("store rule 65: the last enqueue of an id sets its priority and its key, and a postponed job frees its key", async () => {
+test("store rule 54: the last enqueue of an id sets its priority and its key, and a postponed job frees its key", async () => {
   for (const id of ["a", "b", "c"]) await settle(queue.enqueue(id, { id, key: "k" }));
   await settle(queue.enqueue("d", { id: "d" }));
   await settle(queue.enqueue("a", { id: "a", key: "k", delayMs: HOUR }));
@@ -150,7 +150,7 @@ test("store rule 65: the last enqueue of an id sets its priority and its key, an
   expect(dataOf(attempts)).toEqual(["c", "d", "b"]);
 });
 
-test("store rule 65: the last enqueue of an id sets its group", async () => {
+test("store rule 54: the last enqueue of an id sets its group", async () => {
   for (const id of ["a", "b", "c"]) await settle(queue.enqueue(id, { id, group: "large" }));
   await settle(queue.enqueue("c", { id: "c", group: "small" }));
 
@@ -159,7 +159,7 @@ test("store rule 65: the last enqueue of an id sets its group", async () => {
   expect(dataOf(attempts)).toEqual(["a", "c", "b"]);
 });
 
-test("store rule 65: the last enqueue of an id sets the time of a job that waits for a running one", async () => {
+test("store rule 54: the last enqueue of an id sets the time of a job that waits for a running one", async () => {
   const attempts = record(() => sleep(2_000));
   await settle(queue.enqueue(1, { id: "a" }));
   await settle(queue.enqueue(2, { id: "a" }));
@@ -170,7 +170,7 @@ test("store rule 65: the last enqueue of an id sets the time of a job that waits
   expect(dataOf(attempts)).toEqual([1, 3]);
 });
 
-test("store rule 66: other data for a job that waits for a retry gets all attempts and another idempotency key", async () => {
+test("store rule 55: other data for a job that waits for a retry gets all attempts and another idempotency key", async () => {
   await settle(queue.configure({ backoff: { baseMs: HOUR } }));
   const attempts = record(failOld);
   for (const data of ["old", "old", "new"]) {
@@ -182,7 +182,7 @@ test("store rule 66: other data for a job that waits for a retry gets all attemp
   expect([keysOf(attempts.slice(0, 2)), keysOf(attempts)]).toEqual([1, 2]);
 });
 
-test("store rule 66: jobs with the same id have different idempotency keys, also in the queues of a topic", async () => {
+test("store rule 55: jobs with the same id have different idempotency keys, also in the queues of a topic", async () => {
   const lists = [record(() => sleep(500)), record(undefined, "r")];
   for (const name of ["q", "r"]) await settle(client.topic("t").subscribe(name));
   await settle(client.topic("t").publish(1, { id: "customer-12" }));
@@ -195,7 +195,7 @@ test("store rule 66: jobs with the same id have different idempotency keys, also
   expect(lists[0]?.[0]?.idempotencyKey).toMatch(/^\w{8}-\w{4}-4\w{3}-8\w{3}-\w{12}$/);
 });
 
-test("store rule 66: a job keeps its idempotency key in all attempts and after redrive", async () => {
+test("store rule 55: a job keeps its idempotency key in all attempts and after redrive", async () => {
   const attempts = record(failOld);
   await settle(queue.enqueue("old", { id: "a", maxAttempts: 2 }));
   await pass(5_000);
@@ -205,7 +205,7 @@ test("store rule 66: a job keeps its idempotency key in all attempts and after r
   expect([attempts.length, keysOf(attempts)]).toEqual([4, 1]);
 });
 
-test("store rule 66: each step of each saga has its own idempotency key, which its undo gets, too", async () => {
+test("store rule 55: each step of each saga has its own idempotency key, which its undo gets, too", async () => {
   const [ran, undone]: [string[], string[]] = [[], []];
   const steps = ["flight", "hotel"].map((name) => ({
     name,
@@ -226,7 +226,7 @@ test("store rule 66: each step of each saga has its own idempotency key, which i
   expect(undone.toSorted()).toEqual(ran.toSorted());
 });
 
-test("store rule 67: the attempts, the back-off and the time limit of a job replace those of its queue", async () => {
+test("store rule 56: the attempts, the back-off and the time limit of a job replace those of its queue", async () => {
   await settle(queue.configure({ backoff: { baseMs: 10, maxMs: 10 } }));
   const attempts = record(({ signal }) => once(signal, "abort"));
   const limits = { maxAttempts: 2, backoff: { baseMs: 10_000 }, attemptTimeoutMs: 100 };
@@ -238,7 +238,7 @@ test("store rule 67: the attempts, the back-off and the time limit of a job repl
   expect(await settle(queue.status())).toMatchObject({ dead: 1 });
 });
 
-test("store rule 68: reschedule changes only the time of a job that has not started", async () => {
+test("store rule 57: reschedule changes only the time of a job that has not started", async () => {
   const attempts = record(() => sleep(2_000));
   await settle(queue.enqueue("a", { id: "a", delayMs: HOUR }));
   await settle(queue.enqueue("b", { id: "b", delayMs: 500 }));
@@ -309,7 +309,7 @@ test.each([
   [101, 1],
   [11, 16_000],
 ])(
-  "store rule 43: a transaction with %i messages of %i characters for 100 queues is refused",
+  "store rule 51: a transaction with %i messages of %i characters for 100 queues is refused",
   async (count, length) => {
     const topic = client.topic("t");
     await settle(Promise.all(Array.from({ length: 100 }, (_, at) => topic.subscribe(`q${at}`))));

@@ -12,7 +12,7 @@ function gate(): readonly [Promise<void>, () => void] {
 }
 
 test.each(["cancel", "delete"] as const)(
-  "store rule 59: %s aborts the signal of a running job, and its key and its id wait for the handler (bull#114)",
+  "store rule 38: %s aborts the signal of a running job, and its key and its id wait for the handler (bull#114)",
   async (method) => {
     await using db = await testCluster({ handlerWaitMs: 0 });
     const queue = db.queue<string>("q");
@@ -43,7 +43,7 @@ test.each(["cancel", "delete"] as const)(
   },
 );
 
-test("store rule 59: the key of a cancelled job is free after graceMs, even if its handler never ends", async () => {
+test("store rule 38: the key of a cancelled job is free after graceMs, even if its handler never ends", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   void queue.work(({ id }) => id !== "a" || new Promise(() => undefined), { graceMs: 3_000 });
@@ -58,7 +58,7 @@ test("store rule 59: the key of a cancelled job is free after graceMs, even if i
   expect(await queue.status()).toMatchObject({ running: 0, finished: 1 });
 });
 
-test("store rule 60: cancel removes a job that waits, and returns false if there is none", async () => {
+test("store rule 39: cancel removes a job that waits, and returns false if there is none", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue(0, { id: "a", delayMs: 1_000 });
@@ -67,7 +67,7 @@ test("store rule 60: cancel removes a job that waits, and returns false if there
   expect(await queue.status()).toMatchObject({ delayed: 0, waiting: 0 });
 });
 
-test("store rule 60: a cancelled saga starts no further step, and is undone after its step has ended", async () => {
+test("store rule 39: a cancelled saga starts no further step, and is undone after its step has ended", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [opened, open] = gate();
@@ -87,7 +87,7 @@ test("store rule 60: a cancelled saga starts no further step, and is undone afte
   expect(await queue.status()).toMatchObject({ undone: 1, running: 0 });
 });
 
-test("store rule 59: undo does not overtake a step that has timed out", async () => {
+test("store rule 38: undo does not overtake a step that has timed out", async () => {
   const world = new WorkerWorld();
   await world.configure({ timeoutMs: 1_000, maxAttempts: 1 });
   let isBooked = false;

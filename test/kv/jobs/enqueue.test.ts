@@ -13,7 +13,7 @@ function transaction(...then: readonly TransactionOperation[]) {
   return { type: "transaction", when: [], then, else: [] } as const;
 }
 
-test("store rule 41: an id that waits gets the new data and keeps its place, and a dead letter does not block its id", async () => {
+test("store rule 49: an id that waits gets the new data and keeps its place, and a dead letter does not block its id", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 0 });
   expect(await store.enqueue("a")).toBe("added");
@@ -27,7 +27,7 @@ test("store rule 41: an id that waits gets the new data and keeps its place, and
   expect((await store.jobs()).map(({ id }) => id)).toEqual(["a", "b"]);
 });
 
-test("store rule 42: a job whose id is running is added once and runs afterwards (bull#1828)", async () => {
+test("store rule 50: a job whose id is running is added once and runs afterwards (bull#1828)", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { data: "1" });
@@ -43,7 +43,7 @@ test("store rule 42: a job whose id is running is added once and runs afterwards
   expect(await store.running(worker)).toEqual(["a"]);
 });
 
-test("store rule 42: data that is enqueued while a job with the same id is retried runs last", async () => {
+test("store rule 50: data that is enqueued while a job with the same id is retried runs last", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { data: "1" });
@@ -56,7 +56,7 @@ test("store rule 42: data that is enqueued while a job with the same id is retri
   expect(await store.claimed(worker)).toMatchObject([{ claim: 3, data: "3" }]);
 });
 
-test("store rule 42: a job can enqueue itself again, also when its last attempt fails", async () => {
+test("store rule 50: a job can enqueue itself again, also when its last attempt fails", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 1 });
   const worker = await store.worker();
@@ -73,7 +73,7 @@ test("store rule 42: a job can enqueue itself again, also when its last attempt 
   expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
-test("store rule 64: redrive only undoes a saga that a later job has superseded", async () => {
+test("store rule 53: redrive only undoes a saga that a later job has superseded", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { data: "1" });
@@ -85,7 +85,7 @@ test("store rule 64: redrive only undoes a saga that a later job has superseded"
   expect(await store.claimed(worker)).toMatchObject([{ data: "1", isUndoing: true }]);
 });
 
-test("store rule 43: a transaction that is not committed enqueues nothing", async () => {
+test("store rule 51: a transaction that is not committed enqueues nothing", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ queue: "r" });
   await store.store.apply({ type: "put", key: "text", value: "" });
@@ -104,7 +104,7 @@ test("store rule 43: a transaction that is not committed enqueues nothing", asyn
   expect(await store.running(worker)).toEqual(["a"]);
 });
 
-test("store rule 43: a published message reaches every queue that is subscribed at that moment", async () => {
+test("store rule 51: a published message reaches every queue that is subscribed at that moment", async () => {
   const store = new QueueStore();
   const subscribe = (queue: string, isSubscribed: boolean): Promise<unknown> =>
     store.store.apply({ type: "subscribe", topic: "t", queue, isSubscribed });

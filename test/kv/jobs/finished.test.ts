@@ -46,7 +46,7 @@ async function listed(store: QueueStore, state: JobState = "done"): Promise<stri
   return ids;
 }
 
-test("store rule 70: a queue keeps up to 10,000 jobs that end together for ten seconds, and then the last 1,000", async () => {
+test("store rule 72: a queue keeps up to 10,000 jobs that end together for ten seconds, and then the last 1,000", async () => {
   const { store, worker } = await start();
   const ids = idsUpTo(10_050);
   await run(store, worker, ids);
@@ -57,7 +57,7 @@ test("store rule 70: a queue keeps up to 10,000 jobs that end together for ten s
   expect(await listed(store)).toEqual(ids.slice(-1_000).toReversed());
 });
 
-test("store rule 70: large results are bounded by 32 MiB at once, and by 4 MiB after ten seconds", async () => {
+test("store rule 72: large results are bounded by 32 MiB at once, and by 4 MiB after ten seconds", async () => {
   const { store, worker } = await start();
   // With its id and its data, a job has 16 KiB.
   await run(store, worker, idsUpTo(2_100), `"${"ä".repeat(8_188)}"`);
@@ -67,7 +67,7 @@ test("store rule 70: large results are bounded by 32 MiB at once, and by 4 MiB a
   expect(await listed(store)).toHaveLength(256);
 });
 
-test("store rule 70: an idle cluster deletes the jobs of a day with eleven entries at most, and then writes nothing", async () => {
+test("store rule 72: an idle cluster deletes the jobs of a day with eleven entries at most, and then writes nothing", async () => {
   const { store, worker } = await start();
   for (const id of idsUpTo(100)) {
     await run(store, worker, [id]);
@@ -89,7 +89,7 @@ test("store rule 70: an idle cluster deletes the jobs of a day with eleven entri
   expect(entries).toBeLessThanOrEqual(11);
 });
 
-test("store rule 74: a query reads at most 1,000 jobs, also if none of them has the state", async () => {
+test("store rule 76: a query reads at most 1,000 jobs, also if none of them has the state", async () => {
   const store = new QueueStore();
   await add(store, idsUpTo(2_500));
   await store.enqueue("later", { delayMs: HOUR });
@@ -101,7 +101,7 @@ test("store rule 74: a query reads at most 1,000 jobs, also if none of them has 
   expect(await listed(store, "waiting")).toEqual(idsUpTo(2_500));
 });
 
-test("store rule 74: a list of finished jobs continues at its place if the id of its last job is used again", async () => {
+test("store rule 76: a list of finished jobs continues at its place if the id of its last job is used again", async () => {
   const { store, worker } = await start();
   await run(store, worker, ["a", "b", "c", "d"]);
   const query = { type: "jobs", queue: "q", state: "done", limit: 2 } as const;
@@ -116,7 +116,7 @@ test("store rule 74: a list of finished jobs continues at its place if the id of
   expect(await listed(store)).toEqual(["c", "d", "c", "b", "a"]);
 });
 
-test("store rule 70: deleting an id removes all of its finished jobs, and no others", async () => {
+test("store rule 72: deleting an id removes all of its finished jobs, and no others", async () => {
   const { store, worker } = await start();
   const ids = idsUpTo(250);
   for (const part of [["a"], ids, ["a"]]) await run(store, worker, part);

@@ -25,7 +25,7 @@ async function start(): Promise<World & { readonly clock: ManualClock }> {
   return Object.assign(world, { clock });
 }
 
-test("store rule 41: a client adds and updates jobs, and workers of other clients run them", async () => {
+test("store rule 49: a client adds and updates jobs, and workers of other clients run them", async () => {
   const world = await start();
   const { clock } = world;
   const mail = world.client("n1").queue<{ readonly order: number }>("mail");
@@ -99,7 +99,7 @@ test("store rule 32: each job is counted once while leaders are killed", async (
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 44: the jobs of a client that is closed run elsewhere at once, and their attempts do not count", async () => {
+test("store rule 58: the jobs of a client that is closed run elsewhere at once, and their attempts do not count", async () => {
   const world = await start();
   const { clock } = world;
   const [closed, other] = [world.client("n1"), world.client("n2")];
@@ -359,7 +359,7 @@ test("the leader reports the numbers of jobs to Prometheus, and no other member 
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 43: a transaction writes data and adds jobs together, or does neither", async () => {
+test("store rule 51: a transaction writes data and adds jobs together, or does neither", async () => {
   const world = await start();
   const { clock } = world;
   const client = world.client("n1");
@@ -399,7 +399,7 @@ test("store rule 43: a transaction writes data and adds jobs together, or does n
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 41: a message with an id adds no second job to a queue in which the first one waits", async () => {
+test("store rule 49: a message with an id adds no second job to a queue in which the first one waits", async () => {
   const world = await start();
   const { clock } = world;
   const client = world.client("n1");

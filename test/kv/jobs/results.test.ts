@@ -22,7 +22,7 @@ function gate(): { readonly opened: Promise<unknown>; readonly open: () => void 
   return { opened: once(opening.signal, "abort"), open: () => opening.abort() };
 }
 
-test("store rule 71: another client gets the result after a retry and a change of the leader, and again later", async () => {
+test("store rule 73: another client gets the result after a retry and a change of the leader, and again later", async () => {
   await using db = await testCluster({ now });
   const sums = defineQueue<number[], { sum: number }>("sums");
   const queue = db.connect().queue(sums);
@@ -60,7 +60,7 @@ test.each([
     }),
     "no answer",
   ],
-])("store rule 69: a job whose handler returns %s is done", async (_, value, problem) => {
+])("store rule 71: a job whose handler returns %s is done", async (_, value, problem) => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a" });
@@ -76,7 +76,7 @@ test.each([
   expect((await db.get("written")).value).toBe(1);
 });
 
-test("store rule 69: a job is done if its writes fit into a command only without its result", async () => {
+test("store rule 71: a job is done if its writes fit into a command only without its result", async () => {
   await using db = await testCluster({ handlerWaitMs: 60_000 });
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a" });
@@ -92,7 +92,7 @@ test("store rule 69: a job is done if its writes fit into a command only without
   expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1, resultProblem });
 });
 
-test("store rule 71: the result is that of the last job with the id, not of one that has finished or is running", async () => {
+test("store rule 73: the result is that of the last job with the id, not of one that has finished or is running", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue<number>("q");
   const gates = [gate(), gate(), gate()];
@@ -114,7 +114,7 @@ test("store rule 71: the result is that of the last job with the id, not of one 
   expect(await results[1]).toBe(2);
 });
 
-test("store rule 71: a job that adds itself again has a result", async () => {
+test("store rule 73: a job that adds itself again has a result", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a", delayMs: 1_000 });
@@ -129,7 +129,7 @@ test("store rule 71: a job that adds itself again has a result", async () => {
   expect(await result).toBe("first");
 });
 
-test("store rule 72: result says why a job has none", async () => {
+test("store rule 74: result says why a job has none", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.configure({ maxAttempts: 1, keep: { ageMs: 60_000 } });
@@ -162,7 +162,7 @@ test("store rule 72: result says why a job has none", async () => {
   expect(await queue.get("dead")).toMatchObject({ state: "dead", error: "no answer" });
 });
 
-test("store rule 72: result rejects if a job is cancelled while it is delayed, or together with the one before it", async () => {
+test("store rule 74: result rejects if a job is cancelled while it is delayed, or together with the one before it", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   void queue.work(({ signal }) => once(signal, "abort"));
@@ -183,7 +183,7 @@ test("store rule 72: result rejects if a job is cancelled while it is delayed, o
   expect((await queue.list({ state: "cancelled" })).jobs).toHaveLength(2);
 });
 
-test("store rule 70: the callers of 3,000 jobs get their results although the queue keeps none", async () => {
+test("store rule 72: the callers of 3,000 jobs get their results although the queue keeps none", async () => {
   await using db = await testCluster();
   const queue = db.queue<number>("q");
   await queue.configure({ keep: { jobs: 0 } });
@@ -198,7 +198,7 @@ test("store rule 70: the callers of 3,000 jobs get their results although the qu
   expect(await queue.get("2999")).toBeUndefined();
 });
 
-test("store rule 73: 1,000 calls of progress cost one entry, and the last value stays with the job", async () => {
+test("store rule 75: 1,000 calls of progress cost one entry, and the last value stays with the job", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [started, end] = [gate(), gate()];
@@ -224,7 +224,7 @@ test("store rule 73: 1,000 calls of progress cost one entry, and the last value 
   expect(await queue.get("a")).toMatchObject({ state: "dead", progress: "saving" });
 });
 
-test("store rule 74: the pages of a list have each job once", async () => {
+test("store rule 76: the pages of a list have each job once", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   for (const id of "abcde") await queue.enqueue({}, { id, delayMs: id === "c" ? 60_000 : 0 });

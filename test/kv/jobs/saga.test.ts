@@ -62,7 +62,7 @@ test("a saga runs its steps in order, with the id and the results of earlier ste
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 50: a step with a recorded end never runs again, and its result is kept", async () => {
+test("store rule 64: a step with a recorded end never runs again, and its result is kept", async () => {
   const { clock } = await start();
   const results: unknown[] = [];
   const hotel = step("hotel", {
@@ -79,7 +79,7 @@ test("store rule 50: a step with a recorded end never runs again, and its result
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 50: if two workers run the same step, one result is recorded (vercel/workflow#2331)", async () => {
+test("store rule 64: if two workers run the same step, one result is recorded (vercel/workflow#2331)", async () => {
   const { clock, events } = await start();
   const seen: unknown[] = [];
   const gate = new AbortController();
@@ -100,7 +100,7 @@ test("store rule 50: if two workers run the same step, one result is recorded (v
   expect(events.at(-1)).toMatch("lost a 1");
 });
 
-test("store rule 50: a step does not start if its start could not be recorded", async () => {
+test("store rule 64: a step does not start if its start could not be recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" || call === "renew-lease" ? "lost" : "done");
   world.work(saga([step("flight")]));
@@ -112,7 +112,7 @@ test("store rule 50: a step does not start if its start could not be recorded", 
   expect(steps).toEqual(["flight"]);
 });
 
-test("store rule 50: a step does not start if its worker stops while the start is recorded", async () => {
+test("store rule 64: a step does not start if its worker stops while the start is recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" ? "late" : "done");
   const worker = world.work(saga([step("flight")]), { graceMs: 0 });
@@ -126,7 +126,7 @@ test("store rule 50: a step does not start if its worker stops while the start i
   expect(await world.jobs()).toEqual(["a waiting 0"]);
 });
 
-test("store rule 50: the end of a step is recorded if it ends soon after its worker has aborted it", async () => {
+test("store rule 64: the end of a step is recorded if it ends soon after its worker has aborted it", async () => {
   const { clock } = await start();
   for (const name of ["flight", "hotel"]) {
     const run: SagaStep["run"] = (_, { id, signal }) =>
@@ -145,7 +145,7 @@ test("store rule 50: the end of a step is recorded if it ends soon after its wor
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 51: a saga that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
+test("store rule 65: a saga that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
   const { clock, events } = await start();
   const ids: string[] = [];
   const undo: SagaStep["undo"] = (_, { id, results }) =>
@@ -171,7 +171,7 @@ test("store rule 51: a saga that fails for the last time undoes its steps in rev
   ]);
 });
 
-test("store rule 51: a step that was interrupted by the death of its process is undone, too", async () => {
+test("store rule 65: a step that was interrupted by the death of its process is undone, too", async () => {
   const { clock, members } = await start();
   await world.configure({ maxAttempts: 1 });
   const killed = world.work(saga([step("flight"), step("hotel", { run: forever })]));
@@ -185,7 +185,7 @@ test("store rule 51: a step that was interrupted by the death of its process is 
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 52: an undo is retried, then the saga is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
+test("store rule 66: an undo is retried, then the saga is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
   const { clock, members, events } = await start();
   let isFixed = false;
   const flight = step("flight", { undo: () => (isFixed ? undefined : fail()) });
@@ -206,7 +206,7 @@ test("store rule 52: an undo is retried, then the saga is a dead letter, and red
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 53: a saga with a recorded step that the code does not have is a dead letter that names the step (temporalio/sdk-rust#443)", async () => {
+test("store rule 67: a saga with a recorded step that the code does not have is a dead letter that names the step (temporalio/sdk-rust#443)", async () => {
   const { clock, members, events } = await start();
   const old = world.work(saga([step("flight"), step("hotel", { run: forever })]), { graceMs: 0 });
   await world.enqueue("a");
@@ -231,7 +231,7 @@ test("store rule 53: a saga with a recorded step that the code does not have is 
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 84: five steps that each fail once are not undone", async () => {
+test("store rule 68: five steps that each fail once are not undone", async () => {
   const { clock } = await start();
   const failed = new Set<string>();
   const attempts: number[] = [];
@@ -246,7 +246,7 @@ test("store rule 84: five steps that each fail once are not undone", async () =>
   expect(attempts).toEqual([1, 2, 1, 2, 1, 2, 1, 2, 1, 2]);
 });
 
-test("store rule 84: a saga is no dead letter if each undo fails once", async () => {
+test("store rule 68: a saga is no dead letter if each undo fails once", async () => {
   const { clock, events } = await start();
   const failed = new Set<string>();
   const undo: SagaStep["undo"] = (_, { id }) =>
@@ -258,7 +258,7 @@ test("store rule 84: a saga is no dead letter if each undo fails once", async ()
   expect(events.filter((event) => event.startsWith("dead"))).toEqual([]);
 });
 
-test("store rule 84: timeoutMs limits each step, and not all of them together", async () => {
+test("store rule 68: timeoutMs limits each step, and not all of them together", async () => {
   const { clock } = await start();
   await world.configure({ maxAttempts: 1, timeoutMs: 1_000 });
   const run = (): Promise<void> => pause(clock, 700);
@@ -277,7 +277,7 @@ test("store rule 84: timeoutMs limits each step, and not all of them together", 
   expect(steps.slice(3)).toEqual(["undo c", "undo b", "undo a"]);
 });
 
-test("store rule 85: a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
+test("store rule 69: a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
   const { clock } = await start();
   await world.configure({ maxAttempts: 1 });
   const run: SagaStep["run"] = (_, { retryAfter }) =>
@@ -289,7 +289,7 @@ test("store rule 85: a step or an undo that calls retryAfter runs again, and los
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 85 and store rule 86: a step can fail for good, and the saga says at which step it was undone and why", async () => {
+test("store rule 69 and store rule 70: a step can fail for good, and the saga says at which step it was undone and why", async () => {
   const { clock, members } = await start();
   const { jobs } = members.store;
   let isFixed = false;
@@ -315,7 +315,7 @@ test.each([
   ["is not plain data", { at: new Date(0) }],
   ["is too large", "x".repeat(20_000)],
   ["leaves no room for the next steps", "x".repeat(16_320)],
-])("store rule 50: a step has succeeded even if its result %s", async (_, result) => {
+])("store rule 64: a step has succeeded even if its result %s", async (_, result) => {
   const { clock } = await start();
   world.work(saga([step("flight", { run: () => result }), step("car"), step("hotel")]));
   await world.enqueue("a");
@@ -324,7 +324,7 @@ test.each([
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 50: a step that reads a result that could not be recorded fails, in all attempts", async () => {
+test("store rule 64: a step that reads a result that could not be recorded fails, in all attempts", async () => {
   const { clock, events } = await start();
   const date = step("date", { run: () => ({ at: new Date(0) }) });
   world.work(saga([date, step("next", { run: (_, { results }) => results["date"] })]));
@@ -342,7 +342,7 @@ test.each([
   ["undo hotel", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
   ["undo flight", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
 ])(
-  "store rule 58: a saga loses no attempt if %s succeeds during a long outage",
+  "store rule 37: a saga loses no attempt if %s succeeds during a long outage",
   async (slow, expected, counts) => {
     const { clock, members } = await start();
     await world.configure({ maxAttempts: 1 });
