@@ -120,6 +120,7 @@ export type {
   QueueStatus as KvListedQueue,
   Subscription as KvListedSubscription,
 } from "./protocol/jobs.ts";
+export type { KvListedLease } from "./protocol/leases.ts";
 
 export { STORE_NAME } from "./protocol/commands.ts";
 export { kvStore } from "./store.ts";

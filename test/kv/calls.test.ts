@@ -1,5 +1,6 @@
 /** Tests of the client's calls for leases, locks and lists with a real member. */
 
+import { hostname } from "node:os";
 import { expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
@@ -32,6 +33,36 @@ test("a key lasts while its lease is renewed, and another client can revoke the 
   expect((await clock.settle(b.get("k"))).value).toBeUndefined();
   await clock.advance(3_400);
   expect(lease.signal.aborted).toBe(true);
+  await stop();
+});
+
+test("leases are listed with their holder and what belongs to them, until they are revoked", async () => {
+  const { clock, a, b, stop } = await start();
+  expect(await clock.settle(b.listLeases())).toEqual([]);
+  const lease = await clock.settle(a.grantLease({ ttlMs: 10_000 }));
+  for (const key of ["k", "l"]) await clock.settle(a.put(key, "v", { lease }));
+  await clock.settle(a.lock("l").acquire());
+
+  const holder = { host: hostname(), process: process.pid, workers: 0 };
+  const ofLock = { ...holder, id: expect.any(Number), ttlMs: 15_000, keys: 0, locks: 1 };
+  expect(await clock.settle(b.listLeases())).toEqual([
+    { ...holder, id: lease.id, ttlMs: 10_000, keys: 2, locks: 0 },
+    ofLock,
+  ]);
+  await clock.settle(b.revokeLease(lease.id));
+  expect(await clock.settle(b.listLeases())).toEqual([ofLock]);
+  await stop();
+});
+
+test("a list of more than 1,000 leases is complete and begins with the oldest, or ends at its limit", async () => {
+  const { clock, a, stop } = await start();
+  const leases = await clock.settle(
+    Promise.all(Array.from({ length: 1_002 }, () => a.grantLease())),
+  );
+
+  const listed = await clock.settle(a.listLeases());
+  expect(listed.map(({ id }) => id)).toEqual(leases.map(({ id }) => id).toSorted((x, y) => x - y));
+  expect(await clock.settle(a.listLeases({ limit: 1_001 }))).toHaveLength(1_001);
   await stop();
 });
 

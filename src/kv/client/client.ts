@@ -12,6 +12,7 @@ import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
+import type { KvListedLease } from "../protocol/leases.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
@@ -57,7 +58,7 @@ import type {
 } from "./keys.ts";
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
 import type { GrantLeaseOptions, KvLease } from "./leases.ts";
-import { listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
+import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
 import type { KvListedLock, KvListedSchedule, ListLocksOptions, ListOptions } from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
@@ -495,7 +496,15 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Ends the lease with this id, for example the `lease` of a holder in `listLocks`. Its keys are deleted, and its client loses all locks,
+   * Returns the leases, oldest first: those of `grantLease`, and those that clients use for their locks and workers. If `limit` is reached,
+   * any leases can be missing, not only the newest.
+   */
+  listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
+    return listLeases(this.#store, options);
+  }
+
+  /**
+   * Ends the lease with this id, for example one from `listLeases` or `listLocks`. Its keys are deleted, and its client loses all locks,
    * elections, registrations and jobs that belong to it. That client notices this only at its next renewal, after up to a third of the TTL.
    * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write.
    */

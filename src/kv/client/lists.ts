@@ -1,10 +1,11 @@
-/** Lists queues, schedules and locks. */
+/** Lists queues, schedules, subscriptions, locks and leases. */
 
 import { readRules } from "../../client/calls.ts";
 import type { ReadCallOptions } from "../../client/options.ts";
 import { compareText } from "../../codec/text.ts";
 import { checkOptions, integer } from "../../util/check-options.ts";
 import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
+import type { KvListedLease } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
@@ -86,6 +87,17 @@ export async function listLocks(
     return [entries.map((entry) => listedLock(entry, time)), next];
   });
   return locks.toSorted((a, b) => compareText(a.name, b.name) || a.index - b.index);
+}
+
+export async function listLeases(
+  calls: StoreCalls,
+  options: ListOptions,
+): Promise<readonly KvListedLease[]> {
+  const all = await readPages(options, async (after: number | undefined, limit, rest) => {
+    const { leases } = (await calls.ask({ type: "leases", after, limit }, rest)).answer;
+    return [leases, leases.at(-1)?.id];
+  });
+  return all.toSorted((a, b) => a.id - b.id);
 }
 
 /** Reads the items after a position. Also returns the position of the last one, or `undefined` if there are no more. */

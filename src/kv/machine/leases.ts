@@ -5,7 +5,12 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
-import type { GrantLeaseCommand } from "../protocol/leases.ts";
+import type {
+  AnswerOfLeases,
+  GrantLeaseCommand,
+  KvListedLease,
+  LeaseQuery,
+} from "../protocol/leases.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
@@ -149,12 +154,36 @@ export class Leases {
     this.#leases.delete(String(id));
     this.#deadlines.delete(deadlineOf(id, lease));
     const references: Reference[] = [];
-    // The character after "/" is "0".
-    for await (const [key] of this.#references.range({ start: `${id}/`, end: `${id}0` })) {
+    for await (const [key] of this.#referencesOf(id)) {
       this.#references.delete(key);
       references.push(referenceFrom(key));
     }
     return references;
+  }
+
+  /** Returns a part of the list of leases. Counting takes time, so the part ends when its leases have 20,000 references or more. */
+  async list({ after, limit }: LeaseQuery): Promise<AnswerOfLeases> {
+    const leases: KvListedLease[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    let counted = 0;
+    for await (const [key, { host, process, ttlMs, references }] of this.#leases.range({ start })) {
+      const id = Number(key);
+      leases.push({ id, host, process, ttlMs, ...(await this.#countReferences(id)) });
+      counted += references;
+      if (leases.length === limit || counted >= MAX_REFERENCES) break;
+    }
+    return { type: "leases", leases };
+  }
+
+  async #countReferences(id: LogIndex): Promise<Record<`${Reference["kind"]}s`, number>> {
+    const counts = { keys: 0, locks: 0, workers: 0 };
+    for await (const [key] of this.#referencesOf(id)) counts[`${referenceFrom(key).kind}s`] += 1;
+    return counts;
+  }
+
+  #referencesOf(id: LogIndex): AsyncIterable<readonly [key: string, value: true]> {
+    // The character after "/" is "0".
+    return this.#references.range({ start: `${id}/`, end: `${id}0` });
   }
 }
 

@@ -209,6 +209,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
         return this.#keys.range(query);
       case "visit":
         return query.visit(this.#keys) ?? NOTHING;
+      case "leases":
+        return this.#leases.list(query);
       case "locks":
         return this.#listLocks(query);
       case "request":

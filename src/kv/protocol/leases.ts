@@ -1,6 +1,8 @@
-/** The commands for leases. */
+/** The commands for leases, and the query that lists them. */
 
-import { integer } from "../../util/check-options.ts";
+import type { Variant } from "../../codec/rules.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { integer, optional } from "../../util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
@@ -59,3 +61,33 @@ export const leaseCommands = {
 };
 
 export type GrantLeaseCommand = CommandIn<typeof leaseCommands, "grant-lease">;
+
+export const leaseQueries = {
+  /** Lists leases in the order of their ids as text. An answer can have fewer than `limit`. Only an empty one ends the list. */
+  leases: { after: optional(integer(1)), limit: integer(1, 1000) },
+};
+
+export type LeaseQuery = Variant<typeof leaseQueries>;
+
+/** A lease that has not ended. */
+export interface KvListedLease {
+  /** The id, for `revokeLease`. */
+  readonly id: LogIndex;
+  /** The name of the machine that holds the lease. */
+  readonly host: string;
+  /** The id of the process that holds the lease. */
+  readonly process: number;
+  /** The lease ends if it is not renewed for this long, in milliseconds. */
+  readonly ttlMs: number;
+  /** Number of its keys. */
+  readonly keys: number;
+  /** Number of its requests that hold a lock or wait for one. */
+  readonly locks: number;
+  /** Number of its workers of queues. */
+  readonly workers: number;
+}
+
+export interface AnswerOfLeases {
+  readonly type: "leases";
+  readonly leases: readonly KvListedLease[];
+}

@@ -8,6 +8,8 @@ import type { ChangesAnswer } from "./changes.ts";
 import { jobQueries } from "./jobs.ts";
 import type { AnswerOfJobs } from "./jobs.ts";
 import { keyQueries } from "./keys.ts";
+import { leaseQueries } from "./leases.ts";
+import type { AnswerOfLeases } from "./leases.ts";
 import { lockQueries } from "./locks.ts";
 import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
@@ -16,6 +18,7 @@ import type { KvAnswer } from "./results.ts";
 
 const queries = {
   ...keyQueries,
+  ...leaseQueries,
   ...lockQueries,
   ...jobQueries,
   ...changeQueries,
@@ -27,7 +30,8 @@ const queryRule = variants(queries);
 export type MachineQuery = Variant<typeof queries>;
 
 /** An answer. It has the `type` of its query. */
-export type MachineAnswer = KvAnswer | AnswerOfLocks | AnswerOfJobs | ChangesAnswer | CallAnswer;
+export type MachineAnswer =
+  KvAnswer | AnswerOfLeases | AnswerOfLocks | AnswerOfJobs | ChangesAnswer | CallAnswer;
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
