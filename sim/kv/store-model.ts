@@ -117,6 +117,9 @@ export class StoreModel {
         return OK;
       case "tick":
         return OK;
+      case "pack":
+        for (const put of command.puts) this.#operate(put, moment);
+        return OK;
       case "transaction":
         return this.#transaction(command, moment);
       case "call":

@@ -23,6 +23,9 @@ import { integer, oneOf } from "../util/check-options.ts";
  */
 export const DEFAULT_RESULTS_PER_SESSION = 1024;
 
+/** Maximum number of calls of a client that share one command; see `client/pack.ts`. */
+export const MAX_PACKED_CALLS = 256;
+
 /** Identifies a session. */
 export interface SessionReference {
   /**

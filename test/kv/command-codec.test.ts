@@ -64,6 +64,14 @@ const EXAMPLES: {
       "00 96 a3707574 a16bcbbff8000000000000d40000cd012cd40000",
     ],
     [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
+    [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
+    [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
+  ],
+  pack: [
+    [
+      { type: "pack", puts: [put, { ...put, key: "l", value: { json: "{}" } }] },
+      "07 0002 02 0001 6b 00000001 76 05 0001 6c 00000002 7b7d",
+    ],
   ],
   delete: [[{ type: "delete", key: "k", previous: true }, "00 93 a664656c657465 a16bc3"]],
   "compare-and-set": [

@@ -315,6 +315,13 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
       format: ({ version }) => (this.#format.raise(version) ? OK : INVALID),
       get: operate,
       put: operate,
+      pack: ({ puts }, moment) => {
+        for (const put of puts) {
+          operate(put, moment);
+          this.#reportChanges();
+        }
+        return OK;
+      },
       delete: operate,
       append: operate,
       increment: operate,

@@ -2,11 +2,13 @@
  * All commands of the key-value store, and their format. A client encodes a command once, and each member decodes it from the log.
  *
  * ```
- * put of a permanent text or bytes:  | kind | key length (16 bits) | key | value length (32 bits) | value |
- * all others:                        | kind | MessagePack array of the type and the fields |
+ * plain put:   | kind | key length (16 bits) | key | value length (32 bits) | value |
+ * pack:        | kind | number of puts (16 bits) | plain put ... |
+ * all others:  | kind | MessagePack array of the type and the fields |
  * ```
  *
- * The first is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian, and text is UTF-8.
+ * A plain put has no options. It is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian,
+ * and text is UTF-8.
  *
  * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `machine/wall-time.ts`.
  *
@@ -16,10 +18,11 @@
 
 import { rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
-import { ByteReader, ByteWriter } from "../../codec/bytes.ts";
+import { ByteReader, ByteWriter, readUint16 } from "../../codec/bytes.ts";
 import { integer } from "../../util/check-options.ts";
-import { decode, encode } from "../../codec/msgpack.ts";
-import { pack, unpack } from "../../codec/rules.ts";
+import { decode, encode, malformed } from "../../codec/msgpack.ts";
+import { arrayOf, pack, unpack, variants } from "../../codec/rules.ts";
+import { MAX_PACKED_CALLS } from "../../protocol/sessions.ts";
 import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
 import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
 import { jobOperations } from "./job-operations.ts";
@@ -32,13 +35,17 @@ import type { Bare, OperationResult } from "./results.ts";
 import { scheduleCommands } from "./schedules.ts";
 import { transactionCommands } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
-import { isTextOrBytes, keyFrom, valueFrom } from "./values.ts";
+import { isStoredText, keyFrom, valueFrom } from "./values.ts";
+import type { StoredValue } from "./values.ts";
 
 /** The name of the state machine. It is in every data folder and every backup of the store, so it must never change. */
 export const STORE_NAME = "quorate/kv";
 
 /** The highest format version that this build supports. After a release, a new command needs the next one, and names it in `since`. */
 export const FORMAT_VERSION = 1;
+
+const { key: keyRule, value: valueRule } = keyOperations.put.fields;
+const plainPut = variants({ put: { key: keyRule, value: valueRule } });
 
 export const commands = {
   /** Raises the format version of the store. It is invalid unless `version` is the next one. Only the leader sends it. */
@@ -48,6 +55,12 @@ export const commands = {
     whenDiskIsFull: "accept",
   }),
   ...keyOperations,
+  /** The plain puts of several calls of a client, for different keys. Such a put cannot fail, so they need only one result. */
+  pack: command({
+    fields: { puts: arrayOf(plainPut, MAX_PACKED_CALLS) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
+  }),
   ...transactionCommands,
   ...leaseCommands,
   ...lockCommands,
@@ -74,9 +87,14 @@ const CAN_WAIT = 1;
 const TEXT_PUT = 2;
 const BYTES_PUT = 3;
 const CALL = 4;
+const JSON_PUT = 5;
+const NUMBER_PUT = 6;
+const PACK = 7;
 const STAMP = 16;
 
 const STAMP_BYTES = 9;
+const PACK_HEAD_BYTES = 3;
+const NUMBER_BYTES = 8;
 
 /** An origin beyond this counts as unknown, so that all sums are safe integers. */
 const MAX_ORIGIN = 2 ** 50;
@@ -87,8 +105,8 @@ const commandRule = commandIn(commands);
 export function encodeCommand(given: KvCommand): Uint8Array {
   const [problem] = commandRule("the command", given);
   if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
-  if (given.type === "put" && isTextOrBytes(given.value) && !hasOptions(given))
-    return encodePut(given.key, given.value);
+  if (given.type === "pack") return encodePack(given.puts.map(encodePut));
+  if (given.type === "put" && isPlain(given)) return encodePut(given);
   const packed = encode(pack(commandRule, given));
   const writer = new ByteWriter(1 + packed.length);
   writer.byte(kindOf(given));
@@ -104,8 +122,11 @@ export function decodeCommand(payload: Uint8Array, version: number): KvCommand |
   const bytes = payload[0] === STAMP ? payload.subarray(STAMP_BYTES) : payload;
   const [kind] = bytes;
   try {
-    if (kind === TEXT_PUT || kind === BYTES_PUT) return decodePut(new ByteReader(bytes));
-    if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) return undefined;
+    if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) {
+      const reader = new ByteReader(bytes);
+      const found = kind === PACK ? readPack(reader) : readPut(reader);
+      return reader.isAtEnd ? found : undefined;
+    }
     const found = unpack(commandRule, decode(bytes.subarray(1))) as KvCommand;
     const isValid =
       commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
@@ -113,6 +134,26 @@ export function decodeCommand(payload: Uint8Array, version: number): KvCommand |
   } catch {
     return undefined;
   }
+}
+
+/** Returns whether a put has no options. Only such a put can be a part of a pack. */
+export function isPlain({ previous, ttlMs, lease }: KvCommand<"put">): boolean {
+  return previous !== true && ttlMs === undefined && lease === undefined;
+}
+
+/** Joins encoded plain puts. */
+export function encodePack(puts: readonly Uint8Array[]): Uint8Array {
+  const writer = new ByteWriter(puts.reduce((sum, { length }) => sum + length, PACK_HEAD_BYTES));
+  writer.byte(PACK);
+  writer.uint16(puts.length);
+  for (const put of puts) writer.bytesOf(put);
+  return writer.bytes;
+}
+
+/** Returns the number of calls for which an encoded command stands. Never throws. */
+export function callsIn(payload: Uint8Array): number {
+  const at = payload[0] === STAMP ? STAMP_BYTES : 0;
+  return payload[at] === PACK ? readUint16(payload, at + 1) : 1;
 }
 
 /** Puts a stamp in front of an encoded command. */
@@ -169,27 +210,47 @@ function kindOf(given: KvCommand): number {
   return declarationOf(commands, given).canWait === true ? CAN_WAIT : USUAL;
 }
 
-function hasOptions({ previous, ttlMs, lease }: KvCommand<"put">): boolean {
-  return previous === true || ttlMs !== undefined || lease !== undefined;
-}
-
-function encodePut(key: string, value: string | Uint8Array): Uint8Array {
+function encodePut({ key, value }: KvCommand<"put">): Uint8Array {
+  const content = isStoredText(value) ? value.json : value;
   const keyLength = Buffer.byteLength(key);
-  const valueLength = Buffer.byteLength(value);
+  const valueLength = typeof content === "number" ? NUMBER_BYTES : Buffer.byteLength(content);
   const writer = new ByteWriter(1 + 2 + keyLength + 4 + valueLength);
-  writer.byte(typeof value === "string" ? TEXT_PUT : BYTES_PUT);
+  writer.byte(kindOfPut(value));
   writer.uint16(keyLength);
   writer.text(key, keyLength);
   writer.uint32(valueLength);
-  if (typeof value === "string") writer.text(value, valueLength);
-  else writer.bytesOf(value);
+  if (typeof content === "string") writer.text(content, valueLength);
+  else if (typeof content === "number") writer.double(content);
+  else writer.bytesOf(content);
   return writer.bytes;
 }
 
-function decodePut(reader: ByteReader): KvCommand | undefined {
-  const isText = reader.byte() === TEXT_PUT;
+function kindOfPut(value: StoredValue): number {
+  if (typeof value === "string") return TEXT_PUT;
+  if (typeof value === "number") return NUMBER_PUT;
+  return value instanceof Uint8Array ? BYTES_PUT : JSON_PUT;
+}
+
+function readPack(reader: ByteReader): KvCommand<"pack"> {
+  reader.byte();
+  const count = reader.uint16();
+  if (count > MAX_PACKED_CALLS) throw malformed("pack");
+  const puts: KvCommand<"put">[] = [];
+  while (puts.length < count) puts.push(readPut(reader));
+  return { type: "pack", puts };
+}
+
+function readPut(reader: ByteReader): KvCommand<"put"> {
+  const kind = reader.byte();
   const key = keyFrom(reader.text(reader.uint16()));
+  return { type: "put", key, value: valueFrom(readValue(reader, kind)) };
+}
+
+function readValue(reader: ByteReader, kind: number): StoredValue {
   const length = reader.uint32();
-  const value = valueFrom(isText ? reader.text(length) : reader.bytes(length));
-  return reader.isAtEnd ? { type: "put", key, value } : undefined;
+  if (kind === TEXT_PUT) return reader.text(length);
+  if (kind === BYTES_PUT) return reader.bytes(length);
+  if (kind === JSON_PUT) return { json: reader.text(length) };
+  if (kind === NUMBER_PUT && length === NUMBER_BYTES) return reader.double();
+  throw malformed("put");
 }
