@@ -77,7 +77,7 @@ async function measure({ plan }: Options, { compared, ...found }: Found): Promis
     versions: { Node: process.versions.node, ...found.versions },
     command: ["npm run bench", ...(args.length > 0 ? ["--", ...args] : [])].join(" "),
     tookMs: performance.now(),
-    wasWarm: plan.firstWarmUpMs >= DEFAULT.firstWarmUpMs,
+    wasWarm: plan.warmUpFactor >= DEFAULT.warmUpFactor,
     quietness: watch.result,
     absent: found.absent,
     errors,

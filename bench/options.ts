@@ -31,8 +31,8 @@ export interface Plan {
   readonly clients: readonly number[];
   /** Writes per second of the open loop. */
   readonly rates: readonly number[];
-  /** Duration of the first load on a cluster that has just started, in which V8 optimizes the code. */
-  readonly firstWarmUpMs: number;
+  /** Factor for the numbers of operations that warm up a new cluster. */
+  readonly warmUpFactor: number;
   /** Duration of the load before each measurement. */
   readonly warmUpMs: number;
   /** Duration of one measurement. */
@@ -60,7 +60,7 @@ export const DEFAULT: Plan = {
   sections: ["writes", "reads", "latency", "failover"],
   clients: [1, 64, 1000],
   rates: [2000],
-  firstWarmUpMs: 12_000,
+  warmUpFactor: 1,
   warmUpMs: 200,
   measureMs: 600,
   rounds: 5,
@@ -84,7 +84,7 @@ const ALL: Plan = {
 const QUICK: Omit<Plan, "sections"> = {
   clients: [1, 64],
   rates: [500],
-  firstWarmUpMs: 100,
+  warmUpFactor: 0.002,
   warmUpMs: 50,
   measureMs: 200,
   rounds: 1,
@@ -106,6 +106,7 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
   --kills N               number of times that the leader is killed (default ${DEFAULT.kills})
   --entries N[,..]        numbers of log entries, of keys and of finished jobs (default ${DEFAULT.entries.join()})
+  --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable
   --report FILE           path of the page with plots (default bench.html)
   --json                  print all measured values as JSON; use it with "npm run --silent"
@@ -137,6 +138,7 @@ function parse(args: readonly string[]): Options {
       rounds: text,
       kills: text,
       entries: text,
+      "warm-up": text,
       quick: flag,
       report: { type: "string", default: "bench.html" },
       json: flag,
@@ -149,10 +151,14 @@ function parse(args: readonly string[]): Options {
     throw new Error(
       `--seconds takes a positive number up to ${MAX_SECONDS}, not ${values.seconds}`,
     );
+  const warmUpFactor = Number(values["warm-up"] ?? base.warmUpFactor);
+  if (!(warmUpFactor > 0 && Number.isFinite(warmUpFactor)))
+    throw new Error(`--warm-up takes a positive number, not ${values["warm-up"]}`);
   const plan: Plan = {
     ...base,
     sections: only === undefined ? base.sections : sectionsFrom(only),
     clients: numbersFrom("clients", values.clients) ?? base.clients,
+    warmUpFactor,
     measureMs: seconds * 1000,
     rounds: numberFrom("rounds", values.rounds) ?? base.rounds,
     kills: numberFrom("kills", values.kills) ?? base.kills,

@@ -35,6 +35,23 @@ const JOB = { operation: "put", concurrency: 256, connections: 8, valueBytes: 12
 /** Below this number of clients, most turns of a server handle a single request, and V8 optimizes its code again. */
 const FEW_CLIENTS = 16;
 
+/**
+ * Numbers of operations that warm up a system, with many clients and with few. V8 optimizes a function after a number of calls, so a
+ * warm-up of a fixed duration would leave a slow machine or a slow build colder than a fast one.
+ */
+const WARM_UP: Readonly<Record<Job["operation"], { many: number; few: number }>> = {
+  put: { many: 300_000, few: 3000 },
+  get: { many: 100_000, few: 3000 },
+  lock: { many: 8000, few: 1000 },
+  enqueue: { many: 100_000, few: 1000 },
+};
+
+/** The share of these operations that a compiled system gets. */
+const NATIVE_SHARE = 0.1;
+
+/** Maximum duration of one warm-up. With a slow disk, a single client would need minutes. */
+const MAX_WARM_UP_MS = 60_000;
+
 export class Run {
   readonly plan: Plan;
   readonly progress: Progress;
@@ -105,37 +122,40 @@ export class Run {
 
   /** Warms up the systems for a load, measures it in turns, and records its rate, its latency and its resources. */
   async measureLoad(systems: readonly System[], workload: Workload): Promise<void> {
-    for (const system of systems) await this.warmUp(system, workload.job);
+    for (const system of systems) await this.#warmUpFor(system, workload.job);
     this.progress.step(`${workload.what}, ${loadText(workload.load)}`);
     await this.inTurns(systems, this.plan.rounds, async (system) => {
       this.#recordLoad(system, workload, await this.measure(system, workload.job));
     });
   }
 
-  /** Sends load until the code for a job is optimized. A new system first gets writes, so that reads find their keys. */
-  async warmUp(system: System, job: Partial<Job>): Promise<void> {
-    const { operation = "put", concurrency = JOB.concurrency, perSecond } = job;
-    const isLow = perSecond === undefined && concurrency < FEW_CLIENTS;
-
-    await this.#warmUpOnce(system, {}, 1);
-    if (operation !== "put") {
-      // A new queue needs five seconds until it runs all jobs that its limit allows.
-      const share = operation === "enqueue" ? 2 / 3 : 1 / 3;
-      await this.#warmUpOnce(system, { ...job, concurrency: JOB.concurrency }, share);
-    }
-    if (isLow) await this.#warmUpOnce(system, job, 1 / 3);
+  /** Sends a number of operations of a job, without recording figures. */
+  async warmUp(system: System, job: Partial<Job>, count: number): Promise<void> {
+    const { operation, concurrency } = { ...JOB, ...job };
+    this.progress.step(`warming up ${system.name} (${operation}, ${concurrency} at a time)`);
+    const share = this.plan.warmUpFactor * (system.isNative === true ? NATIVE_SHARE : 1);
+    const limits = { warmUpMs: 0, measureMs: MAX_WARM_UP_MS, operations: Math.ceil(count * share) };
+    this.recordFailures(system, await system.measure({ ...JOB, ...job, ...limits }));
   }
 
-  /** `share` is the duration as a share of the first warm-up. */
-  async #warmUpOnce(system: System, job: Partial<Job>, share: number): Promise<void> {
+  /** Sends load until the code for a job is optimized. A new system first gets writes, so that reads find their keys. */
+  async #warmUpFor(system: System, job: Partial<Job>): Promise<void> {
+    const { operation = "put", concurrency = JOB.concurrency, perSecond } = job;
+
+    await this.#warmUpOnce(system, {});
+    if (operation !== "put")
+      await this.#warmUpOnce(system, { ...job, concurrency: JOB.concurrency });
+    if (perSecond === undefined && concurrency < FEW_CLIENTS) await this.#warmUpOnce(system, job);
+  }
+
+  async #warmUpOnce(system: System, job: Partial<Job>): Promise<void> {
     const { operation, concurrency, atFollower = false } = { ...JOB, ...job };
-    const kind = [operation, concurrency < FEW_CLIENTS, atFollower].join();
+    const clients = concurrency < FEW_CLIENTS ? "few" : "many";
+    const kind = [operation, clients, atFollower].join();
     const kinds = this.#warm.get(system) ?? new Set();
     if (kinds.has(kind)) return;
     this.#warm.set(system, kinds.add(kind));
-    this.progress.step(`warming up ${system.name} (${operation}, ${concurrency} at a time)`);
-    const warmUpMs = (this.plan.firstWarmUpMs * share) / (system.isNative === true ? 4 : 1);
-    this.recordFailures(system, await system.measure({ ...JOB, ...job, warmUpMs, measureMs: 1 }));
+    await this.warmUp(system, job, WARM_UP[operation][clients]);
   }
 
   #recordLoad(system: System, { what, load, job }: Workload, measured: Measured): void {

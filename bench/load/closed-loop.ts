@@ -6,7 +6,7 @@
 import type { Job, LoadResult } from "./job.ts";
 import { Tally } from "./tally.ts";
 import type { Moments } from "./tally.ts";
-import { Keys } from "./target.ts";
+import { Keys, Values } from "./target.ts";
 import type { Outcome, Target } from "./target.ts";
 
 /** Maximum time to wait for a response, in seconds. A job whose worker has lost its lease runs again earlier. */
@@ -17,7 +17,7 @@ export class ClosedLoop implements Outcome {
   readonly #job: Job;
   readonly #tally: Tally;
   readonly #keys: Keys;
-  readonly #value: string;
+  readonly #values: Values;
   /** Start time of each writer's current operation. */
   readonly #sentAt: Float64Array;
   /** The value of `#seconds` at that moment, or `Infinity` if no operation is in flight. */
@@ -35,7 +35,7 @@ export class ClosedLoop implements Outcome {
     this.#job = job;
     this.#tally = new Tally(job, moments);
     this.#keys = new Keys(job);
-    this.#value = "v".repeat(job.valueBytes);
+    this.#values = new Values(job);
     this.#sentAt = new Float64Array(job.concurrency);
     this.#sentIn = new Float64Array(job.concurrency).fill(Infinity);
     this.#tokens = Float64Array.from({ length: job.concurrency }, (_, writer) => writer);
@@ -111,7 +111,7 @@ export class ClosedLoop implements Outcome {
     if (operation === "lock") return this.#target.lock?.(token, this);
     if (operation === "enqueue") return this.#target.enqueue?.(token, this);
     const key = this.#keys.next();
-    if (operation === "put") this.#target.put(token, key, this.#value, this);
+    if (operation === "put") this.#target.put(token, key, this.#values.next(), this);
     else this.#target.get(token, key, this);
   }
 

@@ -23,6 +23,7 @@ export interface Job {
   readonly perSecond?: number;
   /** Number of shared connections. An embedded load has none. */
   readonly connections: number;
+  /** Size of the value of a `put`. */
   readonly valueBytes: number;
   /** Duration of the load before the measurement. */
   readonly warmUpMs: number;

@@ -7,7 +7,7 @@
 import type { Job, LoadResult } from "./job.ts";
 import { Tally } from "./tally.ts";
 import type { Moments } from "./tally.ts";
-import { Keys } from "./target.ts";
+import { Keys, Values } from "./target.ts";
 import type { Outcome, Target } from "./target.ts";
 
 /** Maximum number of operations in flight. Further ones wait, and their latency includes the wait. */
@@ -27,7 +27,7 @@ export class OpenLoop implements Outcome {
   readonly #gapMs: number;
   readonly #tally: Tally;
   readonly #keys: Keys;
-  readonly #value: string;
+  readonly #values: Values;
   readonly #intents: (Intent | undefined)[] = [];
   readonly #free: number[] = Array.from({ length: MAX_OUTSTANDING }, (_, token) => token);
   #nextAt = 0;
@@ -38,7 +38,7 @@ export class OpenLoop implements Outcome {
     this.#gapMs = 1000 / perSecond;
     this.#tally = new Tally(job, moments);
     this.#keys = new Keys(job);
-    this.#value = "v".repeat(job.valueBytes);
+    this.#values = new Values(job);
   }
 
   /** Call it only once. Operations that were never sent are not counted, but reported as an error. */
@@ -80,7 +80,7 @@ export class OpenLoop implements Outcome {
       this.#intents[token] = { at: this.#nextAt, counts: this.#counts };
       this.#nextAt += this.#gapMs;
       const key = this.#keys.next();
-      if (this.#job.operation === "put") this.#target.put(token, key, this.#value, this);
+      if (this.#job.operation === "put") this.#target.put(token, key, this.#values.next(), this);
       else this.#target.get(token, key, this);
     }
   }

@@ -1,5 +1,6 @@
 /** Receives the operations of a load and reports their results through callbacks, without promises. */
 
+import { randomBytes } from "node:crypto";
 import type { Job } from "./job.ts";
 
 export interface Outcome {
@@ -20,21 +21,49 @@ export interface Target {
   enqueue?(token: number, outcome: Outcome): void;
 }
 
+const DEFAULT_KEYS = 10_000;
+
 /** The keys of a job. They are the same for every system. */
 export class Keys {
   readonly #isRandom: boolean;
-  /** Created in advance, so that they do not take time from the load. */
-  readonly #keys: readonly string[];
+  readonly #count: number;
+  /** Created in advance, so that they do not take time from the load. More of them would add to the memory of an embedded member. */
+  readonly #first: readonly string[];
   #next = 0;
 
-  constructor({ keys = 10_000, random = false }: Pick<Job, "keys" | "random">) {
+  constructor({ keys = DEFAULT_KEYS, random = false }: Pick<Job, "keys" | "random">) {
     this.#isRandom = random;
-    this.#keys = Array.from({ length: keys }, (_, n) => `key-${String(n).padStart(6, "0")}`);
+    this.#count = keys;
+    this.#first = Array.from({ length: Math.min(keys, DEFAULT_KEYS) }, (_, n) => keyOf(n));
   }
 
   next(): string {
-    const count = this.#keys.length;
+    const count = this.#count;
     this.#next = this.#isRandom ? Math.floor(Math.random() * count) : (this.#next + 1) % count;
-    return this.#keys[this.#next] ?? "";
+    return this.#first[this.#next] ?? keyOf(this.#next);
   }
+}
+
+/** Values repeat after this number of bytes. That is much more than the blocks that databases compress. */
+const PERIOD_BYTES = 2 ** 20;
+
+/** The values of a job: random text in Base64, in which a compressor finds no repetitions. */
+export class Values {
+  readonly #bytes: number;
+  readonly #text: string;
+  #at = 0;
+
+  constructor({ valueBytes }: Pick<Job, "valueBytes">) {
+    this.#bytes = valueBytes;
+    this.#text = randomBytes(Math.ceil(0.75 * (PERIOD_BYTES + valueBytes))).toString("base64");
+  }
+
+  next(): string {
+    this.#at = (this.#at + this.#bytes + 1) % PERIOD_BYTES;
+    return this.#text.slice(this.#at, this.#at + this.#bytes);
+  }
+}
+
+function keyOf(n: number): string {
+  return `key-${String(n).padStart(6, "0")}`;
 }

@@ -4,24 +4,21 @@ import { subscribe } from "node:diagnostics_channel";
 import type { KvClient, KvJobEvent, KvQueue } from "../../src/kv/index.ts";
 import { jobDataOf, MAX_RUNNING } from "../load/job-data.ts";
 import type { JobData } from "../load/job-data.ts";
-import type { Job } from "../load/job.ts";
 import type { Outcome } from "../load/target.ts";
 
 export class JobClients {
   readonly #queues: readonly KvQueue<JobData>[];
-  readonly #valueBytes: number;
   #outcome: Outcome | undefined;
 
-  private constructor(queues: readonly KvQueue<JobData>[], valueBytes: number) {
+  private constructor(queues: readonly KvQueue<JobData>[]) {
     this.#queues = queues;
-    this.#valueBytes = valueBytes;
   }
 
   /** Starts a worker for each client. */
-  static async start(clients: readonly KvClient[], { valueBytes }: Job): Promise<JobClients> {
+  static async start(clients: readonly KvClient[]): Promise<JobClients> {
     const queues = clients.map((client) => client.queue<JobData>("jobs"));
     await queues[0]?.configure({ maxRunning: MAX_RUNNING });
-    const started = new JobClients(queues, valueBytes);
+    const started = new JobClients(queues);
     subscribe("quorate:job", (event) => started.#onEvent(event as KvJobEvent));
     const concurrency = MAX_RUNNING / queues.length;
     for (const queue of queues) void queue.work((job) => started.#run(job.data), { concurrency });
@@ -31,7 +28,7 @@ export class JobClients {
   add(token: number, outcome: Outcome): void {
     this.#outcome = outcome;
     this.#queues[token % this.#queues.length]
-      ?.enqueue(jobDataOf(token, this.#valueBytes))
+      ?.enqueue(jobDataOf(token))
       .catch((error: unknown) => outcome.failed(token, error));
   }
 

@@ -24,7 +24,7 @@ export class QuorateTarget implements Target {
     await Promise.all(gone.map((client) => client.close()));
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
     this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
-    if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients, job);
+    if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients);
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {

@@ -10,21 +10,19 @@ const NAME = "jobs";
 
 export class BullmqClients {
   readonly #queue: Queue<JobData>;
-  readonly #valueBytes: number;
   #outcome: Outcome | undefined;
   /** New jobs of the present turn. They are sent together. */
   #added: number[] = [];
 
-  private constructor(queue: Queue<JobData>, valueBytes: number) {
+  private constructor(queue: Queue<JobData>) {
     this.#queue = queue;
-    this.#valueBytes = valueBytes;
   }
 
   /** Starts a worker for each connection of the job. */
-  static async start(endpoint: string, { connections, valueBytes }: Job): Promise<BullmqClients> {
+  static async start(endpoint: string, { connections }: Job): Promise<BullmqClients> {
     const port = Number(endpoint.split(":").at(-1));
     const connection = { host: "127.0.0.1", port, maxRetriesPerRequest: null };
-    const started = new BullmqClients(new Queue(NAME, { connection }), valueBytes);
+    const started = new BullmqClients(new Queue(NAME, { connection }));
     // quorate does not keep finished jobs either.
     const removeOnComplete = { count: 0 };
     const options = { connection, concurrency: MAX_RUNNING / connections, removeOnComplete };
@@ -46,9 +44,7 @@ export class BullmqClients {
     const tokens = this.#added;
     this.#added = [];
     try {
-      await this.#queue.addBulk(
-        tokens.map((token) => ({ name: NAME, data: jobDataOf(token, this.#valueBytes) })),
-      );
+      await this.#queue.addBulk(tokens.map((token) => ({ name: NAME, data: jobDataOf(token) })));
     } catch (error) {
       for (const token of tokens) outcome.failed(token, error);
     }

@@ -15,7 +15,7 @@ export function notesOf(results: Results): Note[] {
   const hasRatios = figures.some(({ system }) => system !== "quorate");
   const names = Object.entries(versions).map((pair) => pair.join(" "));
   const ratios = hasRatios ? " A ratio is quorate divided by the system to its left." : "";
-  const cold = "There was almost no warm-up, so the figures are not reliable.";
+  const cold = "The warm-up was shortened, so the figures are not reliable.";
   return [
     { text: `Figures are medians, and ± is their noise.${ratios}` },
     ...(figures.some(({ system }) => system === "Redis" || system === "BullMQ")

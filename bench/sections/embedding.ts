@@ -13,7 +13,7 @@ export async function measureEmbedding(run: Run, clusters: Clusters): Promise<vo
   const service = (thread: boolean): Promise<System[]> =>
     clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, { snapshots: true, thread }));
   const [inThread, inSameThread] = [await service(true), await service(false)];
-  await compare(run, "writes/s", { concurrency: 256 }, [
+  await compare(run, "writes/s", { concurrency: 256, operations: 300_000 }, [
     ...inThread,
     ...inSameThread.map((system) => variantOf(system, "same thread", {})),
   ]);
@@ -21,7 +21,7 @@ export async function measureEmbedding(run: Run, clusters: Clusters): Promise<vo
   // The other build may not have `embed`, so its callers are in a process of their own.
   const { otherBuild } = clusters.compared;
   const others = await clusters.add(otherBuild && QuorateSystem.start(otherBuild, 3));
-  await compare(run, "increments of one key/s", { concurrency: 64, keys: 1 }, [
+  await compare(run, "increments of one key/s", { concurrency: 64, keys: 1, operations: 2000 }, [
     ...inThread.flatMap((system) => [
       variantOf(system, "quorate", { incrementBy: "command" }),
       variantOf(system, "increment", { incrementBy: "increment" }),
@@ -31,16 +31,16 @@ export async function measureEmbedding(run: Run, clusters: Clusters): Promise<vo
   ]);
 }
 
+/** `load.operations` is the length of the warm-up. */
 async function compare(
   run: Run,
   what: string,
-  load: Partial<Job> & Pick<Job, "concurrency">,
+  { operations, ...load }: Partial<Job> & Required<Pick<Job, "concurrency" | "operations">>,
   systems: readonly System[],
 ): Promise<void> {
   const job = { ...load, connections: 1 };
+  for (const system of systems) await run.warmUp(system, job, operations);
   run.progress.step(what);
-  const warmUpMs = run.plan.firstWarmUpMs / systems.length;
-  for (const system of systems) await run.measure(system, { ...job, warmUpMs });
   await run.inTurns(systems, run.plan.rounds, async (system) => {
     const { perSecond } = await run.measure(system, job);
     run.record(system, { what, load: { count: job.concurrency, unit: "callers" } }, perSecond);

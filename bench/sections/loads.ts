@@ -1,7 +1,6 @@
 /** The sections that measure the rate and the latency of a load. */
 
 import type { Clusters } from "../clusters.ts";
-import { JOB_BYTES } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
@@ -72,12 +71,7 @@ export async function measureJobs(run: Run, clusters: Clusters): Promise<void> {
     await run.measureLoad(systems, {
       what: "jobs",
       load: { count: concurrency, unit: "at a time" },
-      job: {
-        operation: "enqueue",
-        concurrency,
-        connections: QUORATE_WORKERS,
-        valueBytes: JOB_BYTES,
-      },
+      job: { operation: "enqueue", concurrency, connections: QUORATE_WORKERS },
     });
 }
 

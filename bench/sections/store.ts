@@ -3,7 +3,6 @@
 import type { Child } from "../child.ts";
 import type { Clusters } from "../clusters.ts";
 import { EtcdSystem } from "../etcd/cluster.ts";
-import { JOB_BYTES } from "../load/job-data.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes, usageOf } from "../process-usage.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
@@ -15,6 +14,8 @@ import { QUORATE_WORKERS } from "./loads.ts";
 
 /** A load that ends after a number of operations. */
 const COUNTED = { concurrency: 1000, warmUpMs: 0, measureMs: UNLIMITED_MS };
+
+const WARM_UP_READS = 150_000;
 
 /**
  * Each system is a single server. It gets all keys twice, is killed and started again, and answers reads of random keys. Then a second
@@ -30,10 +31,9 @@ export async function measureStore(run: Run, clusters: Clusters): Promise<void> 
       ...(await clusters.redis()),
     ];
     for (const system of systems) await fillAndRestart(run, system, keys);
-    run.progress.step(`reading ${keys} keys`);
     const reads = { operation: "get", random: true, keys } as const;
-    const warmUpMs = run.plan.firstWarmUpMs / 2;
-    for (const system of systems) await run.measure(system, { ...reads, warmUpMs });
+    for (const system of systems) await run.warmUp(system, reads, WARM_UP_READS);
+    run.progress.step(`reading ${keys} keys`);
     await run.inTurns(systems, run.plan.rounds, async (system) => {
       const { perSecond } = await run.measure(system, reads);
       run.record(system, labelOf("random reads/s", keys), perSecond);
@@ -47,11 +47,7 @@ export async function measureStore(run: Run, clusters: Clusters): Promise<void> 
 /** Measures the memory of three members, without garbage, as more and more jobs have finished. */
 export async function measureMemory(run: Run, clusters: Clusters): Promise<void> {
   const systems = await clusters.quorate();
-  const job = {
-    operation: "enqueue",
-    connections: QUORATE_WORKERS,
-    valueBytes: JOB_BYTES,
-  } as const;
+  const job = { operation: "enqueue", connections: QUORATE_WORKERS } as const;
   let before = 0;
   for (const count of run.plan.entries) {
     run.progress.step(`${count} jobs`);

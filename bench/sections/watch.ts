@@ -12,6 +12,8 @@ const MAX_PROCESSES = 4;
 /** Another process is started only for more than this number of clients. */
 const MIN_CLIENTS = 50;
 
+const WARM_UP_CHANGES = 25;
+
 /** Changes in each round of the plan. */
 const CHANGES = 2;
 
@@ -24,7 +26,7 @@ interface Watchers extends Named {
 }
 
 export async function measureWatch(run: Run, clusters: Clusters): Promise<void> {
-  const { rounds, watchers, firstWarmUpMs } = run.plan;
+  const { rounds, watchers, warmUpFactor } = run.plan;
   const processes = Math.min(MAX_PROCESSES, Math.ceil(watchers / MIN_CLIENTS));
   const share = Math.ceil(watchers / processes);
   const load = { count: processes * share, unit: "clients" };
@@ -35,8 +37,7 @@ export async function measureWatch(run: Run, clusters: Clusters): Promise<void> 
       const starting = Array.from({ length: processes }, () => system.startWatchers(share));
       const started: Watchers = { name: system.name, processes: await Promise.all(starting) };
       all.push(started);
-      const endsAt = performance.now() + firstWarmUpMs / 3;
-      while (performance.now() < endsAt) await change(run, started);
+      for (let n = 0; n < WARM_UP_CHANGES * warmUpFactor; n += 1) await change(run, started);
     }
     run.progress.step("changing the key");
     await run.inTurns(all, CHANGES * rounds, async (each) => {

@@ -1,12 +1,13 @@
 /** The closed and the open loop against a simulated system with a fixed response time. */
 
+import { deflateSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { ClosedLoop } from "../../bench/load/closed-loop.ts";
 import { Histogram } from "../../bench/load/histogram.ts";
 import { UNLIMITED_MS } from "../../bench/load/job.ts";
 import type { Job } from "../../bench/load/job.ts";
 import { OpenLoop } from "../../bench/load/open-loop.ts";
-import { Keys } from "../../bench/load/target.ts";
+import { Keys, Values } from "../../bench/load/target.ts";
 import type { Outcome, Target } from "../../bench/load/target.ts";
 
 const JOB: Job = {
@@ -204,4 +205,15 @@ describe("an open loop", () => {
     expect(Histogram.of(latency).percentile(50) / 1000).toBeGreaterThan(400);
     expect(count).toBeGreaterThan(4096);
   });
+});
+
+test.each([16, 128, 2 ** 20])("values of %i bytes differ, and do not compress", (valueBytes) => {
+  const source = new Values({ valueBytes });
+
+  const values = Array.from({ length: valueBytes > 128 ? 2 : 10_000 }, () => source.next());
+
+  expect(new Set(values.map((value) => Buffer.byteLength(value)))).toEqual(new Set([valueBytes]));
+  expect(new Set(values).size).toBe(values.length);
+  // A character of Base64 has six bits.
+  expect(deflateSync(values.join("")).length).toBeGreaterThan(0.74 * valueBytes * values.length);
 });

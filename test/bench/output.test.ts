@@ -29,6 +29,7 @@ describe("the command line", () => {
     ["--seconds Infinity", "not Infinity"],
     ["--clients 1,x", "--clients takes whole numbers of at least 1, not 1,x"],
     ["--rounds 1,3", "--rounds takes one number, not 1,3"],
+    ["--warm-up 0", "--warm-up takes a positive number, not 0"],
     ["--fast", "--fast"],
   ])("the invalid option %s gives a sentence that names the mistake", (args, text) => {
     expect(optionsFrom(args.split(" "))).toEqual(expect.stringContaining(text));
@@ -74,6 +75,6 @@ describe("the printed results", () => {
     const text = asText(results({ failures, errors: ["It has stopped"], wasWarm: false }), true);
     expect(text).toContain("In reads, 3 of the operations of etcd failed: busy");
     expect(text).toContain("It has stopped");
-    expect(text).toContain("almost no warm-up");
+    expect(text).toContain("warm-up was shortened");
   });
 });

@@ -49,7 +49,24 @@ test("clusters take turns in alternating order, and those of one build share a f
   expect(failures).toMatchObject([{ system: "other build", count: 3, message: "busy" }]);
 });
 
-test("the loads of the default run with etcd and Redis leave a minute of three for starts and failover", async () => {
+test("a system is warmed up by a number of operations, once for each kind of load", async () => {
+  const { run, jobs, system } = setUp(1);
+  const systems = [system("quorate"), system("etcd")];
+  const workload = { what: "writes", load: { count: 1, unit: "clients" }, job: { concurrency: 1 } };
+
+  await run.measureLoad(systems, workload);
+  await run.measureLoad(systems, workload);
+
+  const warmUps = jobs.filter(({ operations }) => operations !== undefined);
+  expect(warmUps.map(({ operations, concurrency }) => `${operations} by ${concurrency}`)).toEqual([
+    "300000 by 256",
+    "3000 by 1",
+    "30000 by 256",
+    "300 by 1",
+  ]);
+});
+
+test("the measurements of the default run with etcd and Redis take less than 90 seconds", async () => {
   const { run, jobs, system } = setUp();
   const [quorate, etcd, redis] = [system("quorate"), system("etcd"), system("Redis")];
   const clusters = {
@@ -60,7 +77,8 @@ test("the loads of the default run with etcd and Redis leave a minute of three f
   } as unknown as Clusters;
 
   for (const section of DEFAULT.sections)
-    if (section !== "failover") await MEASURES[section](run, clusters);
+    if (!section.startsWith("failover")) await MEASURES[section](run, clusters);
 
-  expect(sum(jobs.map(({ warmUpMs, measureMs }) => warmUpMs + measureMs))).toBeLessThan(120_000);
+  const timed = jobs.filter(({ operations }) => operations === undefined);
+  expect(sum(timed.map(({ warmUpMs, measureMs }) => warmUpMs + measureMs))).toBeLessThan(90_000);
 });

@@ -12,6 +12,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -19,7 +20,6 @@ import (
 	"math/rand"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,6 +52,15 @@ type result struct {
 
 const defaultKeys = 10000
 const maxOutstanding = 4096
+
+// periodBytes and randomText are those of Values in load/target.ts.
+const periodBytes = 1 << 20
+
+func randomText(valueBytes int) []byte {
+	random := make([]byte, periodBytes+valueBytes)
+	rand.New(rand.NewSource(time.Now().UnixNano())).Read(random)
+	return []byte(base64.StdEncoding.EncodeToString(random))
+}
 
 // subBits and bucketOf are those of load/histogram.ts.
 const subBits = 7
@@ -151,7 +160,7 @@ type run struct {
 	job
 	load     *load
 	keys     [][]byte
-	value    []byte
+	text     []byte // the values are parts of it
 	nextKey  int64
 	begun    int64 // operations, if their number is limited
 	phase    int32 // 0 warm-up, 1 measured, 2 over
@@ -191,7 +200,8 @@ func (r *run) request(worker int) error {
 	if r.Operation == "get" {
 		_, err = client.Range(context.Background(), &pb.RangeRequest{Key: key})
 	} else {
-		_, err = client.Put(context.Background(), &pb.PutRequest{Key: key, Value: r.value})
+		at := int(next % periodBytes * int64(r.ValueBytes+1) % periodBytes)
+		_, err = client.Put(context.Background(), &pb.PutRequest{Key: key, Value: r.text[at : at+r.ValueBytes]})
 	}
 	return err
 }
@@ -273,7 +283,7 @@ func (l *load) run(j job) (result, error) {
 	if err := prepare(j.Connections); err != nil {
 		return result{}, err
 	}
-	r := &run{job: j, load: l, value: []byte(strings.Repeat("v", j.ValueBytes)), latency: histogram{}}
+	r := &run{job: j, load: l, text: randomText(j.ValueBytes), latency: histogram{}}
 	if r.Keys == 0 {
 		r.Keys = defaultKeys
 	}
