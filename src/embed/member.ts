@@ -25,6 +25,7 @@ export interface MemberSettings {
   readonly storage: FileStorageOptions;
   readonly machines: Machines | undefined;
   readonly commandTimeoutMs: number | undefined;
+  readonly watchHistoryBytes: number | undefined;
   readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
 }
 
@@ -46,9 +47,9 @@ export interface MemberHost {
 /** Resolves when the member was stopped. Rejects with the error that stopped it. */
 export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
   const { transport, stopping, logger, health } = host;
-  const { data, member: options } = settings;
+  const { data, member: options, commandTimeoutMs, watchHistoryBytes } = settings;
   const machines = await load(settings.machines);
-  const store = { machines, commandTimeoutMs: settings.commandTimeoutMs };
+  const store = { machines, commandTimeoutMs, watchHistoryBytes };
   if (typeof data === "string") assertNotHalfReplaced(data);
   const starting = RaftNode.start({
     ...options,

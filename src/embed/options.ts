@@ -32,7 +32,7 @@ export interface EmbedOptions
   extends
     Pick<MemberOptions, "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot">,
     Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
-    Pick<KvStoreOptions, "commandTimeoutMs">,
+    Pick<KvStoreOptions, "commandTimeoutMs" | "watchHistoryBytes">,
     TcpTransportOptions,
     Pick<KvClientOptions, "timeoutMs" | "leaseTtlMs"> {
   /** The folder for the data of the member. Default: `QUORATE_DATA`, or else `quorate-data` in the working directory. */
@@ -109,6 +109,7 @@ const rules: Rules<keyof EmbedOptions> = {
   heartbeatIntervalMs: anything,
   snapshot: anything,
   commandTimeoutMs: anything,
+  watchHistoryBytes: anything,
   quotaBytes: anything,
   reserveBytes: anything,
   timeoutMs: anything,
@@ -140,6 +141,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
     data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
     storage: { quotaBytes, reserveBytes },
     commandTimeoutMs: given.commandTimeoutMs,
+    watchHistoryBytes: given.watchHistoryBytes,
     machines:
       typeof machines === "string" || machines instanceof URL ? moduleUrl(machines) : machines,
     member: {

@@ -1,6 +1,7 @@
 /** `quorate node`: runs one member of a cluster. */
 
 import { once } from "node:events";
+import { setFlagsFromString } from "node:v8";
 import type { Command } from "commander";
 import { HealthServer } from "../../embed/health-server.ts";
 import { runMember } from "../../embed/member.ts";
@@ -73,7 +74,7 @@ cluster adds it.`,
 
 /** Resolves when the member was stopped. Rejects with the error that stopped it. */
 async function runProcess(settings: NodeSettings): Promise<void> {
-  returnFreedMemory();
+  saveMemory();
   let separable: SeparableTransport | undefined;
   const onMessage = ({ areReachable }: PeersMessage): void => {
     if (separable !== undefined) separable.areReachable = areReachable;
@@ -102,6 +103,14 @@ async function runProcess(settings: NodeSettings): Promise<void> {
     for (const name of ["SIGINT", "SIGTERM", "disconnect"]) process.removeAllListeners(name);
     process.off("message", onMessage);
   }
+}
+
+/** These settings apply to the whole process, so a member in the process of a service must not make them. */
+function saveMemory(): void {
+  returnFreedMemory();
+  // By default, V8 lets the heap grow to four times its live size between two full collections. Only those free the written batches
+  // of LevelDB, of whose size V8 knows nothing.
+  setFlagsFromString("--heap-growing-percent=25");
 }
 
 function withOptions(command: Command) {
@@ -181,6 +190,13 @@ function withTuning(command: ReturnType<typeof withOptions>) {
         { min: 1, max: 60_000 },
       ),
     )
+    .addOption(
+      integerOption(
+        "--watch-history-mib <N>",
+        "memory for the latest changes of keys; a watch that falls further behind gets the state again (default: 8)",
+        { min: 1, max: 1024 },
+      ),
+    )
     .option(
       "--check-invariants",
       "check all invariants of the algorithm after every step, which is slow, and stop if one is violated",
@@ -205,6 +221,7 @@ export function declareSettings(command: Command): () => NodeSettings {
       data,
       machines: flags.machines,
       commandTimeoutMs: flags.commandTimeout,
+      watchHistoryBytes: flags.watchHistoryMib && flags.watchHistoryMib * MIB,
       storage: {
         quotaBytes: quotaMib && quotaMib * MIB,
         reserveBytes: reserveMib && reserveMib * MIB,

@@ -69,6 +69,7 @@ interface MachineOptions {
   /** The highest format version that this build supports. */
   readonly formatVersion?: number | undefined;
   readonly clock?: Clock | undefined;
+  readonly watchHistoryBytes?: number | undefined;
 }
 
 /**
@@ -104,11 +105,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
 
   constructor(
     tables: Tables = memoryTables(),
-    { formatVersion = FORMAT_VERSION, clock = systemClock }: MachineOptions = {},
+    { formatVersion = FORMAT_VERSION, clock = systemClock, watchHistoryBytes }: MachineOptions = {},
   ) {
     this.#clock = clock;
     const topics = this.#topics;
-    this.#watches = new Watches(clock);
+    this.#watches = new Watches(clock, watchHistoryBytes);
     this.#tables = new UndoableTables(tables);
     this.#format = new Format(this.#tables, formatVersion);
     this.#deadlines = new Deadlines(this.#tables);

@@ -116,13 +116,13 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
   expect(Math.min(complete, lost)).toBeGreaterThan(100);
 });
 
-test("a member remembers changes of almost 64 MiB", () => {
+test("a member remembers changes of almost 8 MiB", () => {
   const recent = new RecentChanges();
   const value = "x".repeat(1024 * 1024);
   for (let index = 1; index <= 100; index += 1) recent.add(put("k", value, index));
   recent.reach(100);
   const isKnown = (after: number): boolean => recent.find(after, ALL) !== undefined;
-  expect([isKnown(100 - 64), isKnown(100 - 63)]).toEqual([false, true]);
+  expect([isKnown(100 - 8), isKnown(100 - 7)]).toEqual([false, true]);
 });
 
 test("a search for rare changes ends early, but never within a log index", () => {

@@ -177,7 +177,7 @@ describe("the state again", () => {
   });
 
   test("store rule 12: a watch delivers the state again if the changes of one log index have more than 8 MiB", async () => {
-    const world = setUp();
+    const world = setUp({}, { watchHistoryBytes: 2 ** 24 });
     const { clock, client } = world;
     const value = "x".repeat(1024 * 1024 - 1);
     const keys = ["1", "2", "3", "4", "5", "6", "7", "8", "9"];
@@ -192,6 +192,24 @@ describe("the state again", () => {
     expect(short(await nextOf(world, all))?.slice(0, 2)).toEqual(["state", 11]);
     expect(short(await nextOf(world, one))?.slice(0, 2)).toEqual(["changes", 11]);
   });
+
+  test.each([
+    [undefined, "changes"],
+    [2 ** 20, "state"],
+  ])(
+    "store rule 12: with watchHistoryBytes %s, a watch that is 2 MiB behind delivers the %s",
+    async (watchHistoryBytes, type) => {
+      const world = setUp({}, { watchHistoryBytes });
+      const { clock, client } = world;
+      const { index: after } = await outcome(clock, client.put("a", 1));
+      for (const key of ["1", "2", "3", "4"])
+        await outcome(clock, client.put(key, "x".repeat(2 ** 19)));
+
+      const event = await nextOf(world, client.watch({ prefix: "", after }));
+
+      expect(event?.type).toBe(type);
+    },
+  );
 
   test("store rule 12: a watch delivers the state again if another cluster has replaced the former one", async () => {
     const world = setUp();

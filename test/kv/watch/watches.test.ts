@@ -104,12 +104,12 @@ test("store rule 11: a poll ends early if its position could soon be forgotten",
   const write = (count: number): void => {
     for (let n = 0; n < count; n += 1) member.put(["b"], "x".repeat(1024 * 1024));
   };
-  write(31);
+  write(3);
   await member.clock.advance(0);
   expect(poll.keys).toBe("waiting");
   write(2);
   await member.clock.advance(0);
-  expect(poll.answer?.index).toBe(32);
+  expect(poll.answer?.index).toBe(4);
 });
 
 test("store rule 12: a poll is lost when the member receives another state", async () => {

@@ -16,8 +16,8 @@ import {
 } from "../../protocol/changes.ts";
 import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
 
-/** Maximum size of all recent changes in bytes. */
-const MAX_BYTES: number = 64 * 1024 * 1024;
+/** Default for the maximum size of all recent changes in bytes. */
+const MAX_BYTES: number = 8 * 1024 * 1024;
 
 /** Size of a block in bytes. A search reads whole blocks, so they are small. */
 const BLOCK_BYTES: number = 64 * 1024;

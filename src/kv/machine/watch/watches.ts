@@ -14,11 +14,13 @@ import { RecentChanges } from "./recent-changes.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
 
 export class Watches {
-  readonly #recent = new RecentChanges();
+  readonly #recent: RecentChanges;
   readonly #waiting: WaitingPolls;
   readonly #pace: AnswerPace;
 
-  constructor(clock: Clock) {
+  /** `historyBytes` is the maximum size of the recent changes. */
+  constructor(clock: Clock, historyBytes?: number) {
+    this.#recent = new RecentChanges(historyBytes);
     this.#waiting = new WaitingPolls(clock, this.#recent, (answer) => this.#whenDue(answer));
     this.#pace = new AnswerPace(clock);
   }
