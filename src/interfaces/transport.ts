@@ -175,6 +175,12 @@ export interface TransportHandler {
    * message can take longer than three election timeouts. Otherwise the leader takes the member for stalled, and may step down.
    */
   onProgress?(from: NodeId): void;
+  /**
+   * Called when the process of the member `id` has probably ended: its connection has closed, and a new one has failed. If it was the
+   * leader, the others elect a new one without waiting for their election timeout. The report may be repeated, and may be wrong: safety
+   * does not depend on it. A transport need not notice a machine that dies silently.
+   */
+  onPeerGone?(id: NodeId): void;
   /** Returns what this member currently says about itself. The transport sends it in each handshake. */
   introduce(): PeerIdentity;
   /**

@@ -304,6 +304,17 @@ const PEER_TESTS: Tests<World> = {
     await world.deliver(n1, moved, heartbeat("n1/a", "n2/a"));
   },
 
+  async "a peer whose transport is closed is reported as gone, and no other one is"(world) {
+    const [n1, n2, n3] = await world.cluster();
+    await world.deliver(n1, n2, heartbeat("n1/a", "n2/a"));
+    await world.deliver(n1, n3, heartbeat("n1/a", "n3/a"));
+    await n2.transport.close();
+    await world.until("the report that n2 is gone", () => n1.gone.length > 0);
+    await world.deliver(n1, n3, heartbeat("n1/a", "n3/a"));
+    assert.deepEqual([...new Set(n1.gone)], ["n2/a"]);
+    assert.deepEqual(n2.gone, []);
+  },
+
   async "identify returns what the member at an address says about itself, without admitting it"(
     world,
   ) {

@@ -52,6 +52,8 @@ export class Node {
   readonly transport: Transport;
   readonly received: PeerMessage[] = [];
   readonly refusals: { readonly peer: string; readonly refusal: PeerRefusal }[] = [];
+  /** The ids of the peers that were reported as gone. */
+  readonly gone: string[] = [];
   readonly clients: Client[] = [];
   servesClients = true;
   admit: (peer: PeerIdentity) => PeerRefusal | undefined = () => undefined;
@@ -95,6 +97,7 @@ export class Node {
       },
       {
         onMessage: (message) => void this.received.push(message),
+        onPeerGone: (id) => void this.gone.push(id),
         introduce: () => this.identity,
         admitPeer: (peer) => this.admit(peer),
         onRefused: (peer, refusal) => void this.refusals.push({ peer, refusal }),

@@ -97,7 +97,10 @@ export class MemoryNetwork {
     this.#cuts.clear();
   }
 
-  /** Simulates a crash of the member `name`: it receives no callbacks, and its client connections break. */
+  /**
+   * Simulates a crash of the member `name`: it receives no callbacks, and its client connections break. The other members only notice
+   * that it is silent.
+   */
   crash(name: string): void {
     for (const transport of this.#listening) {
       if (transport.context.name === name) this.#listening.delete(transport);
@@ -118,10 +121,17 @@ export class MemoryNetwork {
     this.#listening.add(transport);
   }
 
-  /** Stops listening, and closes the client connections of the member. For transports only. */
+  /** Stops listening, closes the client connections of the member, and reports it as gone to those that dial it. For transports only. */
   detach(transport: MemoryTransport): void {
     if (!this.#listening.delete(transport)) return;
-    for (const end of this.#clients) if (end.local === transport.context.name) end.close();
+    const { name, nodeId } = transport.context;
+    for (const end of this.#clients) if (end.local === name) end.close();
+    // After the messages that are in flight.
+    this.#clock.defer(() => {
+      for (const other of this.#listening)
+        if (other.dials(transport) && !this.#isCut(name, other.context.name))
+          other.handler.onPeerGone?.(nodeId);
+    });
   }
 
   isAttached(transport: MemoryTransport): boolean {

@@ -1,4 +1,9 @@
-/** Keeps a connection to one peer open. Reconnects with exponential backoff and jitter. */
+/**
+ * Keeps a connection to one peer open. Reconnects with exponential backoff and jitter.
+ *
+ * When a process dies, its operating system closes its connections and refuses new ones. So after a connection has ended, the first attempt
+ * is immediate, and the peer is reported as gone if it fails. The end of a connection alone says little: proxies and firewalls close them, too.
+ */
 
 import { messageOf } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
@@ -11,6 +16,9 @@ import { PeerLink, type TcpContext } from "./peer-link.ts";
 /** Delay before the second round of attempts to connect, in milliseconds. The first round is immediate. */
 const MIN_DELAY_MS = 20;
 export const MAX_DELAY_MS = 2000;
+
+/** Minimum time between two immediate attempts after the end of a connection, in milliseconds. */
+const IMMEDIATE_EVERY_MS = 500;
 
 export class TcpPeer {
   /** The addresses that each round of attempts tries in turn. Changes take effect in the next round. */
@@ -27,7 +35,11 @@ export class TcpPeer {
   /** The next round starts after this address. */
   #skipped = "";
   #rounds = 0;
+  /** The timer of the next round. `undefined` during a round, and while there is a connection. */
   #retry: Timer | undefined;
+  /** The connection that has ended last, until an attempt has shown whether its process still runs. */
+  #ended: PeerLink | undefined;
+  #immediateAt = -Infinity;
   #closed = false;
 
   /** Starts connecting immediately. */
@@ -54,15 +66,38 @@ export class TcpPeer {
     this.link.close();
   }
 
+  /** Finds out whether the peer still runs, because a connection has ended. It may be one that the peer has dialled. */
+  onEnded(link: PeerLink): void {
+    if (this.#closed || this.link !== undefined) return;
+    this.#ended = link;
+    const now = this.#context.clock.now();
+    if (this.#retry === undefined || now < this.#immediateAt + IMMEDIATE_EVERY_MS) return;
+    this.#immediateAt = now;
+    this.#retry.cancel();
+    void this.#connect();
+  }
+
   /** Tries each address once, until one leads to the peer. Never rejects. */
   async #connect(): Promise<void> {
+    this.#retry = undefined;
     const { addresses } = this;
     const first = addresses.indexOf(this.#skipped) + 1;
     this.#skipped = "";
     for (const address of [...addresses.slice(first), ...addresses.slice(0, first)]) {
       if ((await this.#dial(address)) || this.#closed) return;
+      // The peer was at this address. The other ones may take seconds to fail.
+      if (address === this.#address) this.#reportIfGone(undefined);
     }
     this.#retryLater();
+    this.#reportIfGone(undefined);
+  }
+
+  /** Reports the process of the connection that has ended, unless it is the one that has answered now. */
+  #reportIfGone(answeringRun: string | undefined): void {
+    const ended = this.#ended;
+    this.#ended = undefined;
+    if (ended !== undefined && ended.run !== answeringRun)
+      this.#context.handler.onPeerGone?.(ended.peer.nodeId);
   }
 
   /** Makes one attempt to connect, including the handshake. Returns whether it has succeeded. */
@@ -91,7 +126,8 @@ export class TcpPeer {
     log.forget(`${this.#name} ${address}`);
     this.#address = address;
     this.#linkedAt = clock.now();
-    this.link = new PeerLink(socket, result, this.#context, (error) => {
+    this.#reportIfGone(result.run);
+    const link = new PeerLink(socket, result, this.#context, (error) => {
       this.link = undefined;
       if (!this.#closed && disconnectChannel.hasSubscribers)
         disconnectChannel.publish({ member: this.#context.name, peer: this.#name });
@@ -100,8 +136,11 @@ export class TcpPeer {
       // once would be dialled again and again without a pause.
       if (this.#hasLasted()) this.#rounds = 0;
       this.#retryLater();
+      // `tryOtherAddresses` closes the connection to a peer that runs.
+      if (this.#skipped === "") this.onEnded(link);
     });
-    this.link.open();
+    this.link = link;
+    link.open();
     return true;
   }
 

@@ -284,7 +284,10 @@ export class TcpTransport implements Transport {
   #openPeer(socket: FrameSocket, context: TcpContext, introduced: Introduced): void {
     const { name, nodeId } = introduced.peer;
     const link = new PeerLink(socket, introduced, context, (error) => {
-      if (this.#accepted.get(nodeId) === link) this.#accepted.delete(nodeId);
+      if (this.#accepted.get(nodeId) === link) {
+        this.#accepted.delete(nodeId);
+        this.#peers.get(name)?.onEnded(link);
+      }
       if (error !== undefined)
         this.#warn(socket, `lost the connection of ${name}: ${error.message}`, name);
     });

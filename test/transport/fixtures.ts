@@ -85,6 +85,8 @@ export class TestNode {
   readonly received = new Events<PeerMessage>();
   /** The senders of the parts of messages that have arrived. */
   readonly parts = new Events<string>();
+  /** The ids of the peers that were reported as gone. */
+  readonly gone = new Events<string>();
   readonly refusals = new Events<{ readonly peer: string; readonly refusal: PeerRefusal }>();
   /** The peers for which `admitPeer` was called. */
   readonly admissions = new Events<PeerIdentity>();
@@ -116,6 +118,7 @@ export class TestNode {
       {
         onMessage: (message) => node.received.add(message),
         onProgress: (from) => node.parts.add(from),
+        onPeerGone: (id) => node.gone.add(id),
         introduce: () => node.identity,
         admitPeer: (peer) => {
           node.admissions.add(peer);

@@ -792,20 +792,20 @@ describe("reconnecting", () => {
     const node = await TestNode.start("n1", { clock, random: () => 0.999_999 });
     node.join({ name: "n9", address });
     const delays: number[] = [];
-    for (const lasts of [0, 0, 1999, 2000]) {
+    for (const lasts of [0, 0, 0, 2000, 0]) {
       const count = delays.length + 1;
       await dialled.until(() => dialled.items.length === count);
       const peer = dialled.items[count - 1];
-      await node.admissions.until(() => node.admissions.items.length === count);
-      await nextTick();
       while (clock.timers !== 1 || Math.round(clock.next ?? 0) !== KEEP_ALIVE_MS) await nextTick();
       clock.advanceSync(lasts);
       peer?.destroy();
       await disconnects.until(() => disconnects.items.length === count);
-      delays.push(Math.round(clock.next ?? -1));
-      clock.advanceSync(clock.next ?? 0);
+      // An immediate attempt has no timer but that of its handshake.
+      const delayMs = Math.round(clock.next ?? 0) === HANDSHAKE_TIMEOUT_MS ? 0 : (clock.next ?? -1);
+      delays.push(Math.round(delayMs));
+      clock.advanceSync(delayMs);
     }
-    expect(delays).toEqual([20, 40, 80, 20]);
+    expect(delays).toEqual([0, 40, 80, 0, 40]);
   });
 
   test("a peer that is no longer in the list is not dialled anymore", async () => {
