@@ -209,7 +209,7 @@ export function textOf(message: PeerMessage): string {
     case "AppendEntriesResponse":
       return message.success ? `match ${message.matchIndex}` : `no ${message.prevLogIndex}`;
     case "Heartbeat":
-      return `commit ${message.leaderCommit}, round ${message.round}`;
+      return `commit ${message.leaderCommit}, round ${message.round}${message.promise ? ", promise" : ""}`;
     case "HeartbeatResponse":
       return `round ${message.round}`;
     case "InstallSnapshot":

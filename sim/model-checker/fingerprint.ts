@@ -27,6 +27,8 @@ const LEFT_OUT = {
   elections: 0,
   leaderContact: 0,
   lastLeader: 0,
+  stickyUntil: 0,
+  promisedUntil: 0,
   leaderTime: 0,
   resignation: 0,
   isReceiving: 0,
@@ -107,7 +109,7 @@ function leadershipOf(
     heardAt: 0,
     round: 0,
     timedHeartbeat: 0,
-    followedAt: 0,
+    promisedAt: 0,
     window: Math.min(window, options.maxInflightAppends),
   }));
   return {

@@ -1,6 +1,9 @@
 /**
  * Leader election (sections 5.2 and 5.4.1) with PreVote (thesis 9.6). A server that has recently heard from a leader
  * does not vote: this is called stickiness (thesis 4.2.3).
+ *
+ * A follower that is told that its leader is gone hurries: it stops being sticky, and asks for pre-votes within milliseconds. The
+ * news may be wrong, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
  */
 
 import { assert } from "./assert.ts";
@@ -16,10 +19,15 @@ import {
   becomeFollower,
   becomeLeader,
   becomePreCandidate,
+  isHurrying,
+  setElectionDeadline,
 } from "./role.ts";
 import { configurationOf, headerTo } from "./state.ts";
 import type { RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
+
+/** Time between the starts of two hurrying voters, as a part of the minimum election timeout. */
+const RANK_PART = 0.05;
 
 /**
  * Starts the election timer. It expires at once if no other server can lead: this one is the only voter of the committed
@@ -61,6 +69,25 @@ export function onElectionTimeout(state: RaftState): void {
   }
 }
 
+/**
+ * Hurries if `peer` is the leader of this follower. The voters start one after the other, in the order of their ids. Without PreVote
+ * and stickiness this server does not hurry, because one broken link would then depose a leader.
+ */
+export function onPeerGone(state: RaftState, peer: NodeId): void {
+  const { options, earlyPreVote } = state;
+  if (state.role !== "follower" || peer !== state.leader) return;
+  if (!options.preVote || !options.checkQuorum) return;
+
+  const freeAt = Math.max(state.now, state.promisedUntil);
+  const rank = otherVoters(state).filter((id) => id !== peer && id < options.id).length;
+  state.leader = undefined;
+  state.stickyUntil = state.promisedUntil;
+  state.hurriesUntil = freeAt + options.electionTimeoutMs;
+  setElectionDeadline(state, freeAt + rank * RANK_PART * options.electionTimeoutMs);
+  // Its sender got the same news a moment earlier, and still waits for a majority.
+  if (earlyPreVote !== undefined) onPreVote(state, earlyPreVote);
+}
+
 /** Starts an election: a new term, a vote for itself and, as soon as both are durable, vote requests (section 5.2). */
 export function campaign(state: RaftState, leadershipTransfer: boolean): void {
   becomeCandidate(state);
@@ -98,21 +125,38 @@ export function onVoteDurable(state: RaftState): void {
 }
 
 /**
- * Answers a PreVote as if it were a RequestVote, but does not change the term, the vote or
- * the election timer (thesis 9.6).
+ * Answers a PreVote as if it were a RequestVote, but does not change the term or the vote (thesis 9.6). Only a server that hurries
+ * changes its election timer: it starts at once if it is the better candidate, and otherwise leaves the election to the sender.
  */
 export function onPreVote(state: RaftState, message: PreVote): void {
-  const voteGranted =
-    mayVote(state) &&
-    message.term > state.currentTerm &&
-    isUpToDate(message.lastLog, lastEntryId(state.log)) &&
-    !isSticky(state, message.from);
+  const hasLeader = isSticky(state, message.from);
+  if (hasLeader && state.role === "follower") state.earlyPreVote = message;
+  const isOpen = mayVote(state) && message.term > state.currentTerm && !hasLeader;
+  const isRace = isOpen && isHurrying(state) && state.role !== "candidate";
+  const goesFirst = isRace && isBetterCandidate(state, message);
+  const voteGranted = isOpen && !goesFirst && isUpToDate(message.lastLog, lastEntryId(state.log));
+  if (goesFirst) {
+    setElectionDeadline(state, state.now);
+  } else if (isRace && voteGranted) {
+    becomeFollower(state, state.currentTerm);
+    armElectionTimer(state);
+  }
   sendAfterVote(state, {
     type: "PreVoteResponse",
     ...headerTo(state, message.from),
     term: voteGranted ? message.term : state.currentTerm,
     voteGranted,
   });
+}
+
+/**
+ * Whether this server should campaign instead of the sender: its log is more up-to-date, or both ask for pre-votes with equal logs
+ * and it has the lower id. If two pre-candidates granted each other's requests, they would split the vote.
+ */
+function isBetterCandidate(state: RaftState, { from, lastLog }: PreVote): boolean {
+  const own = lastEntryId(state.log);
+  if (!mayCampaign(state) || !isUpToDate(own, lastLog)) return false;
+  return !isUpToDate(lastLog, own) || (state.role === "pre-candidate" && state.options.id < from);
 }
 
 export function onPreVoteResponse(state: RaftState, message: PreVoteResponse): void {
@@ -155,16 +199,13 @@ export function onRequestVoteResponse(state: RaftState, message: RequestVoteResp
 
 /**
  * Whether to refuse a vote because there is a leader: this server itself, or one that it has heard from within
- * the minimum election timeout (thesis 4.2.3). Leases rely on this, so neither a new term nor a restart shortens that
- * time. A request from that leader is not refused, because a leader that asks for votes has stepped down.
+ * the minimum election timeout (thesis 4.2.3). Neither a new term nor a restart shortens that time, and `onPeerGone` only
+ * if no lease relies on it. A request from that leader is not refused, because a leader that asks for votes has stepped down.
  */
 export function isSticky(state: RaftState, candidate: NodeId): boolean {
   if (!state.options.checkQuorum) return false;
   if (state.role === "leader") return true;
-  return (
-    candidate !== state.lastLeader &&
-    state.now < state.leaderContact + state.options.electionTimeoutMs
-  );
+  return candidate !== state.lastLeader && state.now < state.stickyUntil;
 }
 
 /** Whether this server belongs to a cluster. A server with an empty disk must not help to elect a leader. */

@@ -51,16 +51,20 @@ export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
   leadership.heartbeatDeadline = state.now + state.options.heartbeatIntervalMs;
   leadership.newsDeadline = Infinity;
   const time = clusterTimeNow(state, leadership);
+  const promise = state.now < leadership.leaseWantedUntil;
   for (const progress of leadership.progress.values()) {
     send(state, {
       type: "Heartbeat",
       ...headerTo(state, progress.id),
       leaderCommit: commitFor(state, progress),
+      promise,
       round: leadership.round,
       time,
     });
     progress.sentCommit = commitFor(state, progress);
-    progress.timedHeartbeat ??= { round: leadership.round, sentAt: state.now };
+    if (promise) progress.timedHeartbeat ??= { round: leadership.round, sentAt: state.now };
+    // The response to this round must not confirm an earlier one, which may have been lost together with its promise.
+    else progress.timedHeartbeat = undefined;
   }
 }
 
@@ -81,6 +85,7 @@ export function adoptCommit(state: RaftState, leaderCommit: LogIndex): void {
 export function onHeartbeat(state: RaftState, message: Heartbeat): void {
   assert(message.term === state.currentTerm, "the message has the current term");
   followLeader(state, message.from, message.time);
+  if (message.promise) state.promisedUntil = state.stickyUntil;
   adoptCommit(state, message.leaderCommit);
   sendAfterVote(state, {
     type: "HeartbeatResponse",
@@ -104,7 +109,7 @@ export function onHeartbeatResponse(
   health.wasBusy ||= message.busy;
   health.isTransferring ||= message.busy;
   if (timedHeartbeat !== undefined && message.round >= timedHeartbeat.round) {
-    progress.followedAt = timedHeartbeat.sentAt;
+    progress.promisedAt = timedHeartbeat.sentAt;
     progress.timedHeartbeat = undefined;
   }
   probeForLostAppends(state, progress);

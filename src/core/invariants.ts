@@ -174,6 +174,7 @@ function checkRole(state: RaftState): void {
     (state.leader === options.id) === (role === "leader"),
     "`leader` is the own id exactly if the role is leader",
   );
+  assert(state.stickyUntil >= state.promisedUntil, "a server is sticky until its promise ends");
   assert(role !== "follower" || state.votes.size === 0, "a follower has no votes");
   if (leadership === undefined) return;
 

@@ -83,6 +83,8 @@ export interface Heartbeat extends MessageHeader {
   readonly type: "Heartbeat";
   /** At most the receiver's match index, so that the receiver can adopt it without checking its log. */
   readonly leaderCommit: LogIndex;
+  /** Whether the receiver must promise not to vote for an election timeout, so that the leader gets a lease (thesis 6.4.1). */
+  readonly promise: boolean;
   /** Number of the round, from 1. Each round of heartbeats gets the next number. */
   readonly round: number;
   /** Cluster time of the leader, in milliseconds. */

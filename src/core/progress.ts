@@ -84,13 +84,13 @@ export interface Progress {
   removedAt: number | undefined;
   /** The highest heartbeat round that the member has answered. */
   round: number;
-  /** The first heartbeat that was sent after the one of `followedAt`. */
+  /** The first heartbeat after the one of `promisedAt` from which on all heartbeats have asked for a promise. */
   timedHeartbeat: { readonly round: number; readonly sentAt: number } | undefined;
   /**
-   * The member has answered a heartbeat that was sent at this time. It does not vote for another server within an
+   * The member has made a promise at this time or later. It does not vote for another server within an
    * election timeout after that (thesis 6.4.1).
    */
-  followedAt: number;
+  promisedAt: number;
   readonly health: Health;
 }
 
@@ -116,7 +116,7 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
     removedAt: undefined,
     round: 0,
     timedHeartbeat: undefined,
-    followedAt: -Infinity,
+    promisedAt: -Infinity,
     health: {
       matchIndex: 0,
       round: 0,

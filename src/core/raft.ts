@@ -21,6 +21,7 @@ import {
   isSticky,
   onElectionTimeout,
   onFound,
+  onPeerGone,
   onPreVote,
   onPreVoteResponse,
   onRequestVote,
@@ -163,6 +164,8 @@ function handle(state: RaftState, input: Input): void {
     case "receiving":
       state.isReceiving ||= input.from === state.leader;
       return undefined;
+    case "peerGone":
+      return onPeerGone(state, input.from);
     case "found":
       return onFound(state, input);
     case "propose":

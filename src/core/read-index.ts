@@ -9,7 +9,7 @@
 import { commitFor } from "./commit.ts";
 import { send } from "./durability.ts";
 import { forwardRead } from "./forwarded-reads.ts";
-import { hasLease } from "./lease.ts";
+import { hasLease, wantLease } from "./lease.ts";
 import { termAt } from "./log.ts";
 import type { ReadIndex } from "./message.ts";
 import { quorumValue } from "./quorum.ts";
@@ -26,6 +26,7 @@ export function onRead(state: RaftState, input: Input & { type: "read" }): void 
   } else if (leadership.reads.length >= options.maxPendingReads) {
     outbox.reads.push({ batch, index: undefined, refusal: "overloaded" });
   } else {
+    if (lease) wantLease(state, leadership);
     leadership.reads.push({ batch, peer: undefined, lease, index: undefined, round: Infinity });
   }
 }
@@ -37,6 +38,7 @@ export function onReadIndex(state: RaftState, { from: peer, request, lease }: Re
   if (leadership.reads.length >= options.maxPendingReads) {
     answerPeer(state, leadership, peer, request, 0);
   } else {
+    if (lease) wantLease(state, leadership);
     leadership.reads.push({ request, peer, lease, index: undefined, round: Infinity });
   }
 }

@@ -25,6 +25,12 @@ export type Input =
    */
   | { readonly type: "receiving"; readonly from: NodeId }
   /**
+   * The process of this member seems to have ended, for example because it refuses connections. If it is the leader, its followers elect
+   * another one without waiting for their election timeouts. This is a hint: it may be wrong, late or missing. It has no effect without the
+   * options `preVote` and `checkQuorum`.
+   */
+  | { readonly type: "peerGone"; readonly from: NodeId }
+  /**
    * Append the first configuration of a new cluster as entry 1 of term 1. The log must be empty. Each member of the
    * configuration does this once; the first voter then starts the first election.
    */

@@ -22,6 +22,9 @@ import type { EntryId, NodeId, Term } from "./types.ts";
 /** Maximum factor by which failed elections extend the election timeout. */
 const MAX_BACKOFF = 8;
 
+/** Factor for the election timeout of a server that hurries, so that a split vote costs little time. */
+const HURRIED_PART = 0.2;
+
 /** Makes this server a follower in `term`, which must be the current term or a higher one (section 5.1). */
 export function becomeFollower(state: RaftState, term: Term): void {
   if (term > state.currentTerm) {
@@ -52,6 +55,9 @@ export function followLeader(state: RaftState, leader: NodeId, time = 0): void {
   state.leader = leader;
   state.leaderContact = state.now;
   state.lastLeader = leader;
+  state.stickyUntil = state.now + state.options.electionTimeoutMs;
+  state.hurriesUntil = -Infinity;
+  state.earlyPreVote = undefined;
   state.elections = 0;
   keepLeaderTime(state, time);
   armElectionTimer(state);
@@ -88,6 +94,7 @@ export function becomeLeader(state: RaftState): void {
   state.role = "leader";
   state.leader = state.options.id;
   state.electionDeadline = Infinity;
+  state.hurriesUntil = -Infinity;
   state.elections = 0;
   state.leadership = newLeadership(state);
   append(state.log, {
@@ -100,8 +107,19 @@ export function becomeLeader(state: RaftState): void {
 
 /** Starts the election timer with a new random timeout between one and two times the minimum (section 5.2). */
 export function armElectionTimer(state: RaftState): void {
-  const timeoutMs = state.options.electionTimeoutMs * backoffOf(state);
-  state.electionDeadline = state.now + timeoutMs * (1 + draw(state));
+  const part = isHurrying(state) ? HURRIED_PART : 1;
+  const timeoutMs = state.options.electionTimeoutMs * part * backoffOf(state);
+  setElectionDeadline(state, state.now + timeoutMs * (1 + draw(state)));
+}
+
+/** Lets the election timer expire at `deadline`, but not before the end of a promise: a candidate votes for itself. */
+export function setElectionDeadline(state: RaftState, deadline: number): void {
+  state.electionDeadline = Math.max(deadline, state.promisedUntil);
+}
+
+/** Whether this server has recently been told that its leader is gone, and knows no other one yet. */
+export function isHurrying({ now, hurriesUntil }: RaftState): boolean {
+  return now <= hurriesUntil;
 }
 
 /**
@@ -138,6 +156,7 @@ function newLeadership(state: RaftState): Leadership {
     idleApplyChecks: 0,
     round: 0,
     roundWanted: false,
+    leaseWantedUntil: -Infinity,
     reads: [],
     transfer: undefined,
     hasAskedSuccessor: false,

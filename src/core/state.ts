@@ -8,7 +8,7 @@ import { createLog, lastEntryId } from "./log.ts";
 import type { Log } from "./log.ts";
 import { activeConfiguration } from "./membership.ts";
 import type { Configurations } from "./membership.ts";
-import type { Message, MessageHeader } from "./message.ts";
+import type { Message, MessageHeader, PreVote } from "./message.ts";
 import type { RaftOptions } from "./options.ts";
 import type { Progress } from "./progress.ts";
 import { seedFrom } from "./random.ts";
@@ -56,6 +56,17 @@ export interface RaftState {
   leaderContact: number;
   /** The sender of that message; `undefined` after a restart. */
   lastLeader: NodeId | undefined;
+  /** Until this time, this server refuses to vote because it has a leader (thesis 4.2.3). Never before `promisedUntil`. */
+  stickyUntil: number;
+  /**
+   * Until this time, a leader may rely on this server for its lease, so this server votes neither for another one nor for itself.
+   * Never decreases. A restarted server assumes that it has just made a promise.
+   */
+  promisedUntil: number;
+  /** Up to this time, election timeouts are short because the leader is gone. `-Infinity` as soon as there is a leader again. */
+  hurriesUntil: number;
+  /** The last PreVote that was refused because of stickiness since the last message from a leader. */
+  earlyPreVote: PreVote | undefined;
   /**
    * The term of the newest leader that this server has heard from or has been, and the highest known cluster time of that leader,
    * in milliseconds. Both are 0 after a restart.
@@ -114,6 +125,8 @@ export interface Leadership {
   round: number;
   /** Whether to send heartbeats at the end of this turn. */
   roundWanted: boolean;
+  /** Until this time, heartbeats ask for promises, because a read has recently wanted a lease. */
+  leaseWantedUntil: number;
   /** Reads that wait for their confirmation, oldest first. */
   reads: PendingRead[];
   transfer: { readonly target: NodeId; readonly deadline: number; asked: boolean } | undefined;
@@ -245,6 +258,9 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     lastEntryId(log).term <= hardState.currentTerm,
     "no stored entry has a higher term than the stored current term",
   );
+  // In term 0 there has never been a leader.
+  const leaderContact = hardState.currentTerm === 0 ? -Infinity : now;
+  const promisedUntil = leaderContact + options.electionTimeoutMs;
   return {
     options,
     now,
@@ -261,9 +277,12 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     applying: undefined,
     electionDeadline: Infinity,
     elections: 0,
-    // In term 0 there has never been a leader.
-    leaderContact: hardState.currentTerm === 0 ? -Infinity : now,
+    leaderContact,
     lastLeader: undefined,
+    stickyUntil: promisedUntil,
+    promisedUntil,
+    hurriesUntil: -Infinity,
+    earlyPreVote: undefined,
     leaderTime: { term: 0, time: 0 },
     votes: new Set(),
     leadership: undefined,

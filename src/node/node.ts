@@ -232,10 +232,13 @@ export class RaftNode<
     return handler.failed(requestId, rejection("RAFT_INVALID_OPTION", problem));
   }
 
-  /** Like `submitRead` with a lease, but without a query: completes when this member has applied everything that is committed. */
+  /**
+   * Like `submitRead`, but without a query: completes when this member has applied everything that is committed. It uses no lease,
+   * because the pings of clients would then delay every election.
+   */
   submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void {
     checkHandler(handler);
-    this.#driver.submitRead({ query: NO_QUERY, handler, requestId }, "lease");
+    this.#driver.submitRead({ query: NO_QUERY, handler, requestId }, "linearizable");
   }
 
   /**

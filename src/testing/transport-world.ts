@@ -269,7 +269,7 @@ function isAlike(one: PeerMessage, other: PeerMessage): boolean {
 }
 
 export function heartbeat(from: string, to: string, round = 1): Heartbeat {
-  return { type: "Heartbeat", from, to, term: 1, leaderCommit: 0, round, time: 0 };
+  return { type: "Heartbeat", from, to, term: 1, leaderCommit: 0, promise: false, round, time: 0 };
 }
 
 /** Returns messages of every type, with every value of their flags, and with integers of more than 32 bits. */
@@ -300,7 +300,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "AppendEntries", ...base, prevLog: none, leaderCommit: 0, entries: [] },
     { type: "AppendEntriesResponse", ...base, success: true, matchIndex: large },
     { type: "AppendEntriesResponse", ...base, success: false, prevLogIndex: large, hint: prevLog },
-    { type: "Heartbeat", ...base, leaderCommit: 4, round: large, time: 3 * large },
+    { type: "Heartbeat", ...base, leaderCommit: 4, promise: true, round: large, time: 3 * large },
     {
       type: "HeartbeatResponse",
       ...base,

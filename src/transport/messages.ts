@@ -29,7 +29,7 @@ import type { PeerMessage } from "../interfaces/transport.ts";
 import { integer, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 
 /** Version of the message format. Members with different versions cannot communicate, so a handshake must compare it. */
-export const WIRE_VERSION = "9";
+export const WIRE_VERSION = "10";
 
 /** Id of the only Raft group. Messages contain it so that several groups can share a connection in the future. */
 const GROUP = 0;
@@ -163,6 +163,7 @@ function writeMessage(writer: ByteWriter, message: PeerMessage): void {
     case "Heartbeat":
       writer.integer(message.term);
       writer.integer(message.leaderCommit);
+      writer.byte(Number(message.promise));
       writer.integer(message.round);
       return writer.integer(message.time);
     case "HeartbeatResponse":
@@ -221,8 +222,10 @@ function readMessage(reader: ByteReader): PeerMessage {
     }
     case WIRE_TYPE.Heartbeat: {
       const leaderCommit = reader.integer();
+      const promise = readFlag(reader);
       const round = reader.integer();
-      return { type: "Heartbeat", from, to, term, leaderCommit, round, time: reader.integer() };
+      const time = reader.integer();
+      return { type: "Heartbeat", from, to, term, leaderCommit, promise, round, time };
     }
     case WIRE_TYPE.HeartbeatResponse: {
       const round = reader.integer();

@@ -44,7 +44,7 @@ test("rule 49: the leader answers a follower only after a majority has confirmed
 
 test("rule 48: the leader answers a lease read of a follower at once while its lease is valid", () => {
   const a = leaderInAgreement();
-  a.advance(HEARTBEAT_MS);
+  a.receive(from("b", 1).readIndex(6, true));
   a.receive(from("c", 1).heartbeatResponse(a.state.leadership?.round));
   a.sent();
   a.receive(from("b", 1).readIndex(7, true));

@@ -12,14 +12,15 @@ import { configuration } from "./support/world.ts";
 
 const LEASE_MS = 0.9 * ELECTION_MS;
 
-/** Returns a leader that has just sent a heartbeat, which `answers` have answered. */
+/** Returns a leader that has just sent a heartbeat for a lease read, which `answers` have answered. */
 function leased(setup: Setup & { readonly answers: string }): Server {
   const server = leaderInAgreement(setup);
-  server.advance(HEARTBEAT_MS);
+  server.read(0, true);
   const { round } = server.state.leadership ?? {};
   server.sent();
   for (const id of setup.answers)
     server.receive(from(id, server.state.currentTerm).heartbeatResponse(round));
+  server.reads = [];
   return server;
 }
 
@@ -39,8 +40,7 @@ test("rule 48: a leader answers a lease read without a heartbeat round while its
 });
 
 test("rule 48: a lease starts when the heartbeat is sent, not when it is answered", () => {
-  const a = leaderInAgreement();
-  a.receive(from("b", 1).heartbeatResponse(a.state.leadership?.round));
+  const a = leased({ answers: "b" });
   a.timeOut();
   const { round } = a.state.leadership ?? {};
   const sentAt = a.now;
@@ -55,7 +55,8 @@ test("rule 48: a lease starts when the heartbeat is sent, not when it is answere
 test("rule 48: each answered heartbeat extends the lease", () => {
   const network = new Network().elect("a");
   const a = network.server("a");
-  network.advance(3 * ELECTION_MS);
+  a.read(0, true);
+  network.advance(2 * ELECTION_MS);
 
   expect(answersAtOnce(a)).toBe(true);
 });
@@ -129,7 +130,7 @@ test("a leader that a change has removed has no lease, because the last voter ma
   change(a, { remove: "a" });
   for (const index of [2, 3]) a.receive(from("b", 1).agrees(index));
   expect(inForce(a)).toBe("b");
-  a.advance(HEARTBEAT_MS);
+  a.read(0, true);
   a.receive(from("b", 1).heartbeatResponse(a.state.leadership?.round));
   expect(answersAtOnce(a)).toBe(false);
 });
@@ -140,6 +141,7 @@ test("a new leader answers a lease read only after it has committed an entry of 
 
   const b = new Server({ log: [1, 1], commit: 2, options: { preVote: false } });
   b.timeOut().receive(from("b", 2).vote());
+  b.read(0, true).timeOut();
   b.receive(from("b", 2).heartbeatResponse(b.state.leadership?.round));
   expect(answersAtOnce(b)).toBe(false);
 });
@@ -211,6 +213,7 @@ test("rule 103 (tikv#15035): a restarted follower does not elect another leader 
     network.advance(1);
   }
   // The leader renews its lease with c, which then restarts and is asked for its vote.
+  a.read(0, true);
   network.beat("a");
   c.restart();
   b.advance(2 * ELECTION_MS);

@@ -141,11 +141,12 @@ test.each(["linearizable", "lease"] as const)(
   },
 );
 
-test("a lease read on the leader sends no messages", async () => {
+test("a second lease read on the leader sends no messages", async () => {
   const wire = new Wire();
   const cluster = await Cluster.start({ policy: wire.policy });
   const leader = await cluster.leader();
   await cluster.agreement();
+  watch(leader.read(undefined, { consistency: "lease" }));
   await cluster.clock.advance(200);
   wire.sent.length = 0;
 
@@ -160,6 +161,7 @@ test("rule 100: a leader that was paused until its lease has ended answers no le
   const cluster = await Cluster.start();
   const leader = await cluster.leader();
   await cluster.agreement();
+  watch(leader.read(undefined, { consistency: "lease" }));
   await cluster.clock.advance(200);
   cluster.cutOff(leader.id);
   cluster.clock.leap(470);

@@ -120,6 +120,7 @@ const message: fc.Arbitrary<PeerMessage> = fc.oneof(
     type: of("Heartbeat"),
     ...header,
     leaderCommit: integer,
+    promise: fc.boolean(),
     round: integer,
     time: integer,
   }),
@@ -320,7 +321,7 @@ describe("invalid messages", () => {
     ],
     [
       "term 0 in a heartbeat",
-      { type: "Heartbeat", ...base, term: 0, leaderCommit: 0, round: 1, time: 1 },
+      { type: "Heartbeat", ...base, term: 0, leaderCommit: 0, promise: false, round: 1, time: 1 },
     ],
     ["a fraction as an index", { type: "StateRequest", ...base, minIndex: 0.5 }],
     ["a number as a vote", { type: "RequestVoteResponse", ...base, voteGranted: 1 as never }],
@@ -396,14 +397,15 @@ describe("invalid messages", () => {
     expect(decodeMessage(bodyOf(value))).toEqual(value);
   });
 
-  /** A heartbeat from "a" to "b" in term 3, with leaderCommit 1, round 2 and time 3. The tests below change some of its bytes. */
+  /** A heartbeat from "a" to "b" in term 3, with leaderCommit 1, a promise, round 2 and time 3. The tests below change some of its bytes. */
   const HEARTBEAT =
-    "0000000000000008 0000000000000000 00000001 61 00000001 62 0000000000000003 0000000000000001 0000000000000002 0000000000000003";
+    "0000000000000008 0000000000000000 00000001 61 00000001 62 0000000000000003 0000000000000001 01 0000000000000002 0000000000000003";
   test("the encoding of a heartbeat never changes", () => {
     const heartbeat: PeerMessage = {
       type: "Heartbeat",
       ...base,
       leaderCommit: 1,
+      promise: true,
       round: 2,
       time: 3,
     };

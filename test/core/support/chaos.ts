@@ -101,6 +101,17 @@ export class Chaos {
     else if (roll < 0.928) this.#partition();
     else if (roll < 0.95) this.#pause(server);
     else if (roll < 0.95 + this.#crashRate) this.#crash(server);
+    else if (roll >= 0.99) this.#reportLeaderGone();
+  }
+
+  /** Tells most servers that their leader is gone, although it may be running. */
+  #reportLeaderGone(): void {
+    for (const server of this.servers) {
+      const { leader } = server.state;
+      if (leader === undefined || this.#chance(0.3)) continue;
+      this.#say(() => `${server.id} is told that ${leader} is gone`);
+      this.#after(server.step({ type: "peerGone", from: leader }));
+    }
   }
 
   #deliver(): void {

@@ -80,8 +80,8 @@ export class Voice {
     };
   }
 
-  heartbeat(commit = 0, round = 0, time = 0): Heartbeat {
-    return { type: "Heartbeat", ...this.#header, leaderCommit: commit, round, time };
+  heartbeat(commit = 0, round = 0, time = 0, promise = false): Heartbeat {
+    return { type: "Heartbeat", ...this.#header, leaderCommit: commit, promise, round, time };
   }
 
   heartbeatResponse(round = 0): HeartbeatResponse {

@@ -104,7 +104,8 @@ export class Server {
     this.disk = diskOf(setup);
     this.raft = Raft.open(this.options, this.disk.reopen(), this.now);
     // The server has been running for long without a leader. Otherwise it would refuse to vote at first.
-    (this.raft.state as RaftState).leaderContact = -Infinity;
+    const state = this.raft.state as RaftState;
+    state.leaderContact = state.stickyUntil = state.promisedUntil = -Infinity;
     this.turn();
   }
 

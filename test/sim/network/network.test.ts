@@ -106,7 +106,16 @@ function handler(received: number[], context: TransportContext): TransportHandle
 }
 
 function heartbeat(round: number): PeerMessage {
-  return { type: "Heartbeat", from: "n1/s", to: "n2/s", term: 1, leaderCommit: 0, round, time: 0 };
+  return {
+    type: "Heartbeat",
+    from: "n1/s",
+    to: "n2/s",
+    term: 1,
+    leaderCommit: 0,
+    promise: false,
+    round,
+    time: 0,
+  };
 }
 
 const ROUNDS = Array.from({ length: 200 }, (_, round) => round);

@@ -222,6 +222,7 @@ function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
     idleApplyChecks: 0,
     round: 0,
     roundWanted: false,
+    leaseWantedUntil: -Infinity,
     reads: [],
     transfer: undefined,
     hasAskedSuccessor: false,
@@ -463,7 +464,16 @@ describe("checks of messages", () => {
     };
     const heartbeat = (to: string): void => {
       const { from, term } = append;
-      checks.onSend({ type: "Heartbeat", from, to, term, leaderCommit: 0, round: 1, time: 0 });
+      checks.onSend({
+        type: "Heartbeat",
+        from,
+        to,
+        term,
+        leaderCommit: 0,
+        promise: false,
+        round: 1,
+        time: 0,
+      });
     };
 
     test("sending an entry more than 20 times between two heartbeats violates L9", () => {
@@ -497,6 +507,7 @@ describe("checks of messages", () => {
       to: "n2",
       term: 1,
       leaderCommit: 0,
+      promise: false,
       round: 1,
       time: 0,
     } as const;
