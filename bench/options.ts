@@ -13,12 +13,16 @@ export const SECTIONS = [
   "jobs",
   "watch",
   "failover",
+  "failover-busy",
+  "failover-frozen",
+  "single-jobs",
   "embedded",
   "embedding",
   "members",
   "values",
   "log",
   "store",
+  "footprint",
   "memory",
   "core",
 ] as const;
@@ -57,14 +61,14 @@ export interface Options {
 }
 
 export const DEFAULT: Plan = {
-  sections: ["writes", "reads", "latency", "failover"],
+  sections: ["writes", "reads", "latency", "failover", "failover-frozen"],
   clients: [1, 64, 1000],
   rates: [2000],
   warmUpFactor: 1,
   warmUpMs: 200,
   measureMs: 600,
   rounds: 5,
-  kills: 7,
+  kills: 5,
   entries: [10_000, 100_000],
   watchers: 1000,
 };
@@ -99,12 +103,13 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
 
   --all                   all sections, with more loads and longer measurements; takes about half an hour
   --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
-                          ${SECTIONS.slice(8).join(", ")}
+                          ${SECTIONS.slice(8, 14).join(", ")},
+                          ${SECTIONS.slice(14).join(", ")}
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --clients N[,..]        numbers of clients that write and read (default ${DEFAULT.clients.join()})
   --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
-  --kills N               number of times that the leader is killed (default ${DEFAULT.kills})
+  --kills N               number of times that the leader of each cluster fails (default ${DEFAULT.kills})
   --entries N[,..]        numbers of log entries, of keys and of finished jobs (default ${DEFAULT.entries.join()})
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable

@@ -39,6 +39,21 @@ export interface SingleServer extends System {
   restart(): Promise<number>;
 }
 
+/** A cluster that survives the death of its leader. */
+export interface Replicated extends System {
+  /** Resolves after a write, so that the client is connected. */
+  findLeader(): Promise<Leader>;
+}
+
+/** The leader of a cluster, and a client of this cluster. Disposing of it closes the client. */
+export interface Leader extends AsyncDisposable {
+  readonly pid: number;
+  /** Resolves when any member has acknowledged a write. */
+  write(): Promise<unknown>;
+  /** Kills this member, unless it is dead, and starts it again. Resolves when it has caught up. */
+  restart(): Promise<void>;
+}
+
 /** Returns the same servers under another name, with other settings for their load. */
 export function variantOf(system: System, name: SystemName, settings: Partial<Job>): System {
   return {

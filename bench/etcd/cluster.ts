@@ -4,7 +4,6 @@ import { execFile } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
@@ -12,7 +11,8 @@ import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { SingleServer } from "../system.ts";
+import type { Leader, Replicated, SingleServer } from "../system.ts";
+import { isLeader, untilReadable, writeToAny } from "./gateway.ts";
 
 const SOURCES = fileURLToPath(new URL("../../../bench/etcd/load", import.meta.url));
 
@@ -45,14 +45,14 @@ export async function prepareEtcd(): Promise<EtcdTools | string> {
   return { version, loadProgram };
 }
 
-export class EtcdSystem implements SingleServer {
+export class EtcdSystem implements SingleServer, Replicated {
   readonly name = "etcd" as const;
   readonly isNative = true;
   readonly #tools: EtcdTools;
   readonly #folder: string;
   readonly #basePort: number;
   readonly #size: number;
-  #members: readonly ChildProcess[] = [];
+  #members: ChildProcess[] = [];
   #load: Child | undefined;
 
   private constructor(tools: EtcdTools, folder: string, basePort: number, size: number) {
@@ -84,11 +84,30 @@ export class EtcdSystem implements SingleServer {
     return Child.start(this.#tools.loadProgram, ["watch", String(clients), ...this.#addresses]);
   }
 
+  /** Later writes go to the other members, so that none waits for a connection to the dead one. */
+  async findLeader(): Promise<Leader> {
+    const urls = this.#members.map((_, n) => this.#clientUrl(n));
+    await writeToAny(urls);
+    const at = (await Promise.all(urls.map(isLeader))).indexOf(true);
+    const member = this.#members[at];
+    if (member?.pid === undefined) throw new Error("no member of etcd leads");
+    return {
+      pid: member.pid,
+      write: () => writeToAny(urls.toSpliced(at, 1)),
+      restart: async () => {
+        await killServer(member);
+        this.#members[at] = this.#spawnMember(at);
+        await untilReadable(this.#clientUrl(at));
+      },
+      [Symbol.asyncDispose]: () => Promise.resolve(),
+    };
+  }
+
   async restart(): Promise<number> {
     await this.#end();
     const startedAt = performance.now();
     this.#spawn();
-    await untilItAnswers(this.#clientUrl(0));
+    await untilReadable(this.#clientUrl(0));
     const tookMs = performance.now() - startedAt;
     await this.#startLoad();
     return tookMs;
@@ -100,25 +119,26 @@ export class EtcdSystem implements SingleServer {
   }
 
   #spawn(): void {
-    const names = Array.from({ length: this.#size }, (_, n) => `m${n + 1}`);
+    this.#members = Array.from({ length: this.#size }, (_, n) => this.#spawnMember(n));
+  }
+
+  #spawnMember(at: number): ChildProcess {
     const peerUrl = (n: number): string => `http://127.0.0.1:${this.#basePort + 2 * n + 1}`;
-    const cluster = names.map((name, n) => `${name}=${peerUrl(n)}`).join(",");
-    this.#members = names.map((name, n) => {
-      const flags = {
-        name,
-        "data-dir": join(this.#folder, name),
-        "listen-client-urls": this.#clientUrl(n),
-        "advertise-client-urls": this.#clientUrl(n),
-        "listen-peer-urls": peerUrl(n),
-        "initial-advertise-peer-urls": peerUrl(n),
-        "initial-cluster": cluster,
-        "quota-backend-bytes": MAX_BYTES,
-      };
-      return spawnServer(
-        "etcd",
-        Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
-      );
-    });
+    const peers = Array.from({ length: this.#size }, (_, n) => `m${n}=${peerUrl(n)}`);
+    const flags = {
+      name: `m${at}`,
+      "data-dir": join(this.#folder, `m${at}`),
+      "listen-client-urls": this.#clientUrl(at),
+      "advertise-client-urls": this.#clientUrl(at),
+      "listen-peer-urls": peerUrl(at),
+      "initial-advertise-peer-urls": peerUrl(at),
+      "initial-cluster": peers.join(),
+      "quota-backend-bytes": MAX_BYTES,
+    };
+    return spawnServer(
+      "etcd",
+      Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
+    );
   }
 
   async #startLoad(): Promise<void> {
@@ -141,20 +161,3 @@ export class EtcdSystem implements SingleServer {
 
 /** By default, etcd refuses writes after 2 GiB, which includes old versions of all keys. */
 const MAX_BYTES = 16 * 2 ** 30;
-
-/** A server with many keys can take minutes to load them. */
-const PATIENCE_MS = 10 * 60_000;
-
-/** Resolves when the server answers a linearizable read. */
-async function untilItAnswers(clientUrl: string): Promise<void> {
-  const signal = AbortSignal.timeout(PATIENCE_MS);
-  const body = JSON.stringify({ key: Buffer.from("key-000001").toString("base64") });
-  const isAnswered = async (): Promise<boolean> => {
-    try {
-      return (await fetch(`${clientUrl}/v3/kv/range`, { method: "POST", body, signal })).ok;
-    } catch {
-      return false;
-    }
-  };
-  while (!(await isAnswered())) await sleep(5, undefined, { signal });
-}

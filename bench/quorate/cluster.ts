@@ -9,7 +9,7 @@ import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { SingleServer } from "../system.ts";
+import type { Leader, Replicated, SingleServer } from "../system.ts";
 import { clientsOf, commandOf } from "./build.ts";
 import type { Build, Connect } from "./build.ts";
 
@@ -23,7 +23,7 @@ const DATA_PATIENCE_MS = 20 * 60_000;
 /** Settings of a client that retries so often that it hardly adds to the time until a member answers. */
 const IMPATIENT = { retryBaseMs: 2, retryMaxMs: 10 };
 
-export class QuorateSystem implements SingleServer {
+export class QuorateSystem implements SingleServer, Replicated {
   readonly name: Build["name"];
   readonly #build: Build;
   readonly #connect: Connect;
@@ -47,8 +47,8 @@ export class QuorateSystem implements SingleServer {
     const peers = new Map(ids.map((id, n) => [id, `127.0.0.1:${base + n}`]));
     const system = new QuorateSystem(build, await clientsOf(build.folder), peers);
     try {
-      await Promise.all(ids.map((id) => system.launch(id)));
-      await Promise.all(ids.map((id) => system.untilCaughtUp(id)));
+      await Promise.all(ids.map((id) => system.#launch(id)));
+      await Promise.all(ids.map((id) => system.#untilCaughtUp(id)));
     } catch (error) {
       await system.stop();
       throw error;
@@ -65,7 +65,7 @@ export class QuorateSystem implements SingleServer {
     return this.members.map(({ pid }) => pid);
   }
 
-  member(id: string): Child {
+  #member(id: string): Child {
     const member = this.#members.get(id);
     if (member === undefined) throw new Error(`there is no member ${JSON.stringify(id)}`);
     return member;
@@ -76,7 +76,7 @@ export class QuorateSystem implements SingleServer {
   }
 
   /** Starts one of the first members. It does not listen yet when this resolves. */
-  launch(id: string): Promise<void> {
+  #launch(id: string): Promise<void> {
     const peers = [...this.#peers].map((peer) => peer.join("=")).join();
     return this.#run(id, ["--peers", peers]);
   }
@@ -95,10 +95,10 @@ export class QuorateSystem implements SingleServer {
   }
 
   /** Resolves when a member knows the leader and has applied its log. */
-  async untilCaughtUp(id: string): Promise<void> {
+  async #untilCaughtUp(id: string): Promise<void> {
     const endsAt = performance.now() + PATIENCE_MS;
     while (performance.now() < endsAt) {
-      this.member(id).throwIfEnded();
+      this.#member(id).throwIfEnded();
       await using client = this.connect({
         endpoints: [this.#peers.get(id) ?? ""],
         retryMaxMs: 100,
@@ -107,7 +107,7 @@ export class QuorateSystem implements SingleServer {
       if (status?.leaderHint !== undefined && status.lastApplied === status.lastIndex) return;
       await sleep(50);
     }
-    const { errorOutput } = this.member(id);
+    const { errorOutput } = this.#member(id);
     throw new Error(
       `member ${id} of ${this.name} is not ready after ${PATIENCE_MS} ms\n${errorOutput}`,
     );
@@ -125,13 +125,33 @@ export class QuorateSystem implements SingleServer {
     return Child.node("quorate/watch-process.js", ...args);
   }
 
+  /** The client has default settings. */
+  async findLeader(): Promise<Leader> {
+    const client = this.connect();
+    const write = (): Promise<unknown> => client.put("trial", "value");
+    try {
+      await write();
+      const { id } = await client.waitForLeader();
+      const restart = async (): Promise<void> => {
+        await this.#member(id).kill();
+        await this.#launch(id);
+        await this.#untilCaughtUp(id);
+      };
+      const { pid } = this.#member(id);
+      return { pid, write, restart, [Symbol.asyncDispose]: () => client.close() };
+    } catch (error) {
+      await client.close();
+      throw error;
+    }
+  }
+
   async restart(): Promise<number> {
     await using client = this.connect(IMPATIENT);
-    await this.member("n1").kill();
+    await this.#member("n1").kill();
     const startedAt = performance.now();
     await Promise.all([
       client.get("key-000001", { timeoutMs: DATA_PATIENCE_MS }),
-      this.launch("n1"),
+      this.#launch("n1"),
     ]);
     return performance.now() - startedAt;
   }

@@ -20,12 +20,17 @@ export const TITLES: Readonly<Record<Section, string>> = {
   jobs: "Jobs that are added, run and finished; the latency ends when the handler starts",
   watch: "A change of a key, until the clients that watch it have received it",
   failover: "From a SIGKILL of the leader to the next acknowledged write",
+  "failover-busy":
+    "From a SIGKILL of the leader to the next write, while clients watch a key and work on a queue",
+  "failover-frozen": "From a SIGSTOP of the leader to the next acknowledged write",
+  "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   embedded: "Writes and reads from inside the members",
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   members: "Writes of 256 clients, by the number of members",
   values: "Writes of 16 clients, by the size of the value",
   log: "One member without snapshots, by the length of its log",
   store: "One server, by the number of keys",
+  footprint: "Resident memory of one process, after each key was written twice",
   memory: "Memory of three members that run jobs",
   core: "Three cores in one process, without I/O",
 };

@@ -5,10 +5,10 @@ import type { Section } from "../options.ts";
 import type { Run } from "../run.ts";
 import { measureCore } from "./core.ts";
 import { measureEmbedding } from "./embedding.ts";
-import { measureFailover } from "./failover.ts";
+import { measureBusyFailover, measureFailover, measureFrozenFailover } from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
-import { measureMemory, measureStore } from "./store.ts";
+import { measureFootprint, measureMemory, measureStore } from "./store.ts";
 import { measureWatch } from "./watch.ts";
 
 type Measure = (run: Run, clusters: Clusters) => Promise<void>;
@@ -22,12 +22,16 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   jobs: loads.measureJobs,
   watch: measureWatch,
   failover: alone(measureFailover),
+  "failover-busy": alone(measureBusyFailover),
+  "failover-frozen": alone(measureFrozenFailover),
+  "single-jobs": alone(loads.measureSingleJobs),
   embedded: alone(loads.measureEmbedded),
   embedding: alone(measureEmbedding),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
   log: alone(measureLog),
   store: alone(measureStore),
+  footprint: alone(measureFootprint),
   memory: alone(measureMemory),
   core: alone(measureCore),
 };

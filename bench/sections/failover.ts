@@ -1,36 +1,71 @@
-/** Section `failover`: the time from a SIGKILL of the leader until the next write of a client with default settings is acknowledged. */
+/** The sections that measure the time from the death of the leader until the next write is acknowledged. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Clusters } from "../clusters.ts";
-import type { QuorateSystem } from "../quorate/cluster.ts";
+import { BusyClients } from "../quorate/busy-clients.ts";
 import type { Run } from "../run.ts";
+import type { Replicated } from "../system.ts";
+
+/** Minimum time from the restart of a member to the next failure. For one election timeout, a restarted member does not vote. */
+const SETTLE_MS = 600;
 
 /** Longer than the interval between two heartbeats. */
 const MAX_PAUSE_MS = 200;
 
-export async function measureFailover(run: Run, clusters: Clusters): Promise<void> {
-  const systems = await clusters.quorate();
-  run.progress.step("killing the leader");
-  await run.inTurns(systems, run.plan.kills, async (system) => {
-    run.record(system, { what: "failover in ms" }, await killLeader(system));
-  });
+interface Scenario {
+  readonly what: string;
+  readonly signal: "SIGKILL" | "SIGSTOP";
 }
 
-/** Returns the time until the next write. Starts the killed member again. */
-async function killLeader(system: QuorateSystem): Promise<number> {
-  await using client = system.connect();
-  await client.put("trial", "before");
-  const { leaderHint } = await client.waitForLeader();
-  const id = leaderHint?.id ?? "";
-  // A random moment between two heartbeats.
-  await sleep(Math.random() * MAX_PAUSE_MS);
+/** The process of the leader dies, and the kernel closes its connections. */
+export async function measureFailover(run: Run, clusters: Clusters): Promise<void> {
+  const systems = [...(await clusters.quorate()), ...(await clusters.etcd())];
+  await failInTurns(run, systems, { what: "failover in ms, killed", signal: "SIGKILL" });
+}
 
-  const killedAt = performance.now();
-  await system.member(id).kill();
-  await client.put("trial", "after");
-  const tookMs = performance.now() - killedAt;
+/** The same, while other clients watch a key and work on a queue. */
+export async function measureBusyFailover(run: Run, clusters: Clusters): Promise<void> {
+  const systems = await clusters.quorate();
+  const busy = systems.map((system) => new BusyClients(() => system.connect()));
+  const untilAllWork = (): Promise<unknown> => Promise.all(busy.map((each) => each.untilWorking()));
+  try {
+    const scenario = { what: "failover in ms, killed, busy", signal: "SIGKILL" } as const;
+    await failInTurns(run, systems, scenario, untilAllWork);
+  } finally {
+    await Promise.all(busy.map((each) => each.close()));
+  }
+}
 
-  await system.launch(id);
-  await system.untilCaughtUp(id);
-  return tookMs;
+/** The leader falls silent and its connections stay open, as if its machine had lost power. */
+export async function measureFrozenFailover(run: Run, clusters: Clusters): Promise<void> {
+  // Windows cannot freeze a process.
+  if (process.platform === "win32") return;
+  const systems = [...(await clusters.quorate()), ...(await clusters.etcd())];
+  await failInTurns(run, systems, { what: "failover in ms, frozen", signal: "SIGSTOP" });
+}
+
+async function failInTurns(
+  run: Run,
+  systems: readonly Replicated[],
+  { what, signal }: Scenario,
+  untilReady?: () => Promise<unknown>,
+): Promise<void> {
+  run.progress.step(`sending ${signal} to the leader`);
+  const startedAt = performance.now();
+  const restartedAt = new Map<Replicated, number>();
+  await run.inTurns(systems, run.plan.kills, async (system) => {
+    await using leader = await system.findLeader();
+    await untilReady?.();
+    const settledInMs = (restartedAt.get(system) ?? startedAt) + SETTLE_MS - performance.now();
+    // A random moment between two heartbeats.
+    await sleep(Math.max(0, settledInMs) + Math.random() * MAX_PAUSE_MS);
+
+    const failedAt = performance.now();
+    process.kill(leader.pid, signal);
+    await leader.write();
+    run.record(system, { what }, performance.now() - failedAt);
+
+    await leader.restart();
+    restartedAt.set(system, performance.now());
+  });
 }

@@ -1,6 +1,7 @@
 /** The sections that measure the rate and the latency of a load. */
 
 import type { Clusters } from "../clusters.ts";
+import { Histogram } from "../load/histogram.ts";
 import type { Job } from "../load/job.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
@@ -17,6 +18,9 @@ const JOBS_AT_A_TIME = [1, 1000];
 /** Numbers of workers with which each system is fastest. Each has its own connections. */
 export const QUORATE_WORKERS = 2;
 const BULLMQ_WORKERS = 8;
+
+/** Numbers of jobs that warm up each new cluster, and of its measurements. */
+const SINGLE_JOBS = { warmUp: 1000, turns: 3 };
 
 const MEMBERS = [1, 3, 5];
 const VALUE_BYTES = [16, 1024, 16 * 1024, 1024 * 1024];
@@ -59,20 +63,29 @@ export async function measureLocks(run: Run, clusters: Clusters): Promise<void> 
 }
 
 export async function measureJobs(run: Run, clusters: Clusters): Promise<void> {
-  const systems = [
-    ...(await clusters.quorate()),
-    ...(await clusters.redis()).map((redis) => ({
-      ...variantOf(redis, "BullMQ", { connections: BULLMQ_WORKERS }),
-      // Its workers run in Node.
-      isNative: false,
-    })),
-  ];
+  const systems = await queues(clusters);
   for (const concurrency of JOBS_AT_A_TIME)
     await run.measureLoad(systems, {
       what: "jobs",
       load: { count: concurrency, unit: "at a time" },
       job: { operation: "enqueue", concurrency, connections: QUORATE_WORKERS },
     });
+}
+
+/** Each round has new clusters, because the latency of a job must not depend on luck at their start. */
+export async function measureSingleJobs(run: Run, clusters: Clusters): Promise<void> {
+  const job = { operation: "enqueue", concurrency: 1, connections: QUORATE_WORKERS } as const;
+  for (let number = 1; number <= run.plan.rounds; number += 1) {
+    const systems = await queues(clusters);
+    for (const system of systems) await run.warmUp(system, job, SINGLE_JOBS.warmUp);
+    run.progress.step(`cluster ${number}`);
+    await run.inTurns(systems, SINGLE_JOBS.turns, async (system) => {
+      const latency = Histogram.of((await run.measure(system, { ...job, warmUpMs: 0 })).latency);
+      const ms = latency.total > 0 ? latency.percentile(50) / 1000 : undefined;
+      run.record(system, { what: `median latency in ms, cluster ${number}` }, ms);
+    });
+    await clusters.stop();
+  }
 }
 
 export async function measureEmbedded(run: Run, clusters: Clusters): Promise<void> {
@@ -117,6 +130,17 @@ async function writers(clusters: Clusters): Promise<System[]> {
     ...(await clusters.etcd()),
     ...(await clusters.redis()),
     ...(await clusters.bareLine("tcp")),
+  ];
+}
+
+async function queues(clusters: Clusters): Promise<System[]> {
+  return [
+    ...(await clusters.quorate()),
+    ...(await clusters.redis()).map((redis) => ({
+      ...variantOf(redis, "BullMQ", { connections: BULLMQ_WORKERS }),
+      // Its workers run in Node.
+      isNative: false,
+    })),
   ];
 }
 

@@ -1,15 +1,17 @@
-/** Sections `store` and `memory`: the cost of many keys, and of many finished jobs. */
+/** Sections `store`, `footprint` and `memory`: the cost of many keys, and of many finished jobs. */
 
 import type { Child } from "../child.ts";
 import type { Clusters } from "../clusters.ts";
 import { EtcdSystem } from "../etcd/cluster.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes, usageOf } from "../process-usage.ts";
+import { THIS_BUILD } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
+import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Label } from "../results.ts";
 import type { Run } from "../run.ts";
 import { sum } from "../statistics.ts";
-import type { SingleServer } from "../system.ts";
+import type { SingleServer, System } from "../system.ts";
 import { QUORATE_WORKERS } from "./loads.ts";
 
 /** A load that ends after a number of operations. */
@@ -41,6 +43,32 @@ export async function measureStore(run: Run, clusters: Clusters): Promise<void> 
     run.progress.step(`sending ${keys} keys to a new member`);
     for (const system of ours) await addMember(run, system, keys);
     await clusters.stop();
+  }
+}
+
+/**
+ * Measures the memory of `quorate node`, and of a service that calls `embed` and writes the keys through its own client. Memory does not
+ * depend on the order of the start, so each build has only one member.
+ */
+export async function measureFootprint(run: Run, clusters: Clusters): Promise<void> {
+  for (const keys of run.plan.entries) {
+    const fill = async (
+      what: string,
+      starting: Promise<System>,
+      connections: number,
+    ): Promise<void> => {
+      for (const system of await clusters.add(starting)) {
+        run.progress.step(`writing ${keys} keys to ${system.name}`);
+        const writes = { ...COUNTED, connections, keys, operations: 2 * keys };
+        const { residentBytes } = await run.measure(system, writes);
+        run.record(system, labelOf(what, keys), mebibytes(residentBytes));
+      }
+      await clusters.stop();
+    };
+    for (const build of new Set(clusters.builds))
+      await fill("MiB of a member", QuorateSystem.start(build, 1), 8);
+    const service = EmbeddedSystem.start(THIS_BUILD, 1, { snapshots: true, thread: true });
+    await fill("MiB of a service with embed", service, 1);
   }
 }
 

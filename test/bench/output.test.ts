@@ -4,9 +4,9 @@ import { asText } from "../../bench/report/text.ts";
 import { figure, results } from "./support.ts";
 
 describe("the command line", () => {
-  test("a run without arguments is a summary of four sections, and writes the page", () => {
+  test("a run without arguments is a summary of five sections, and writes the page", () => {
     expect(optionsFrom([])).toMatchObject({
-      plan: { sections: ["writes", "reads", "latency", "failover"] },
+      plan: { sections: ["writes", "reads", "latency", "failover", "failover-frozen"] },
       isSummary: true,
       report: "bench.html",
     });

@@ -45,16 +45,27 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
     "| reads/s, 1 client",
     "| median latency in ms, 500 writes/s",
     "| p99 latency in ms, 500 writes/s",
-    "| failover in ms",
+    "| failover in ms, killed",
+    "| failover in ms, frozen",
   ]);
   expect(stdout).toMatch(/apt install etcd-server.*\n.*apt install redis-server/);
   expect(stdout).not.toContain("failed");
-  expect(stderr).toContain("failover (4 of 4)");
+  expect(stderr).toContain("failover (4 of 5)");
   expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
 }, 120_000);
 
-test("locks, jobs, watches, embedded members and the core are measured without failures", async () => {
-  const sections = ["locks", "jobs", "watch", "embedded", "embedding", "core"];
+test("locks, jobs, watches, busy clusters, embedded members and the core are measured", async () => {
+  const sections = [
+    "locks",
+    "jobs",
+    "watch",
+    "failover-busy",
+    "single-jobs",
+    "embedded",
+    "embedding",
+    "footprint",
+    "core",
+  ];
   const args = `--only ${sections.join()} --clients 4 --json`;
 
   const { figures, failures } = JSON.parse(
