@@ -51,20 +51,19 @@ export function resolveUnknown(
   golden: readonly GoldenCommand[],
   { answered, unknown, rejected }: WritesOfHistory,
 ): GoldenResolution {
-  const unclaimed: GoldenCommand[] = [];
-  let next = 0;
-  for (const command of golden) {
-    if (!isWrite(command.call)) continue;
-    const write = answered[next];
-    if (write?.index !== command.index) unclaimed.push(command);
-    else if (sameCall(write.operation.call, command.call)) next++;
-    else return falseAnswer(write, command.call);
+  const unclaimed = new Set(golden.filter(({ call }) => isWrite(call)));
+  const byIndex = new Map<LogIndex, readonly GoldenCommand[]>();
+  for (const command of unclaimed)
+    byIndex.set(command.index, [...(byIndex.get(command.index) ?? []), command]);
+  for (const write of answered) {
+    const executed = byIndex.get(write.index) ?? [];
+    const own = executed.find(
+      (each) => unclaimed.has(each) && sameCall(write.operation.call, each.call),
+    );
+    if (own === undefined) return falseAnswer(write, executed[0]?.call);
+    unclaimed.delete(own);
   }
-  // If the log has no command at the index of a result, `next` stays at that result.
-  const skipped = answered[next];
-  return skipped === undefined
-    ? claim(unclaimed, unknown, rejected)
-    : falseAnswer(skipped, undefined);
+  return claim([...unclaimed], unknown, rejected);
 }
 
 function falseAnswer({ operation }: PlacedOperation, executed: Call | undefined): GoldenViolation {

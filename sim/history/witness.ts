@@ -27,7 +27,7 @@ type WitnessViolation =
   | { readonly type: "order"; readonly earlier: Operation; readonly operation: Operation }
   /** The result differs from that of a replay, which has reached `state` at this index. */
   | { readonly type: "answer"; readonly operation: Operation; readonly state: Found }
-  /** Two writes were reported with the same index. */
+  /** Two writes were reported with the same index, and they are not puts of different keys. */
   | { readonly type: "shared-index"; readonly earlier: Operation; readonly operation: Operation }
   | GoldenViolation;
 
@@ -115,26 +115,29 @@ function misplaced(order: readonly PlacedOperation[]): WitnessViolation | undefi
   let latest: Operation | undefined;
   let latestHere: Operation | undefined;
   let indexHere: LogIndex = -1;
-  let lastWrite: PlacedOperation | undefined;
-  for (const placed of order) {
-    const { operation, index } = placed;
+  let writesHere: Operation[] = [];
+  for (const { operation, index } of order) {
     if (index !== indexHere) {
       latest = laterOf(latest, latestHere);
       latestHere = undefined;
       indexHere = index;
+      writesHere = [];
     }
     if (latest !== undefined && operation.end !== undefined && operation.end < latest.start) {
       return { type: "order", earlier: latest, operation };
     }
     if (isWrite(operation.call)) {
-      if (lastWrite?.index === index) {
-        return { type: "shared-index", earlier: lastWrite.operation, operation };
-      }
-      lastWrite = placed;
+      const earlier = writesHere.find((other) => !canShareIndex(other, operation));
+      if (earlier !== undefined) return { type: "shared-index", earlier, operation };
+      writesHere.push(operation);
       latest = laterOf(latest, operation);
     } else if (!isLocal(operation)) latestHere = laterOf(latestHere, operation);
   }
   return undefined;
+}
+
+function canShareIndex({ call: left }: Operation, { call: right }: Operation): boolean {
+  return left.op === "put" && right.op === "put" && left.key !== right.key;
 }
 
 function laterOf(left: Operation | undefined, right: Operation | undefined): Operation | undefined {

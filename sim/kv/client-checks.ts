@@ -12,7 +12,7 @@ import { indexIn } from "./exactly-once.ts";
 import type { KvOperation } from "./operation.ts";
 import { isDataOf } from "./store-model.ts";
 import type { Step } from "./process.ts";
-import { textWrittenBy } from "./decoded-commands.ts";
+import { textsWrittenBy } from "./decoded-commands.ts";
 
 export class ClientChecks {
   readonly #ghost: Ghost;
@@ -80,15 +80,11 @@ export class ClientChecks {
     while (this.#scanned < golden.lastIndex) {
       this.#scanned += 1;
       if (indexIn(this.#machines.resultAt(this.#scanned)) !== this.#scanned) continue;
-      const value = textWrittenBy(this.#machines.readings.at(this.#scanned)?.command);
-      if (value === undefined) continue;
-      this.#executed.add(value);
-      if (this.#rejected.has(value)) {
-        this.#ghost.report(
-          "S17",
-          `${value} was rejected, but executed at index ${this.#scanned}`,
-          undefined,
-        );
+      for (const value of textsWrittenBy(this.#machines.readings.at(this.#scanned)?.command)) {
+        this.#executed.add(value);
+        if (!this.#rejected.has(value)) continue;
+        const text = `${value} was rejected, but executed at index ${this.#scanned}`;
+        this.#ghost.report("S17", text, undefined);
       }
     }
   }
@@ -125,12 +121,12 @@ export class ClientChecks {
 
   #checkWrite(operation: KvOperation, index: LogIndex): void {
     this.#machines.once.onReply(operation, index);
-    const value = textWrittenBy(this.#machines.readings.at(index)?.command);
-    if (typeof operation.value === "string" && value !== operation.value) {
+    const texts = textsWrittenBy(this.#machines.readings.at(index)?.command);
+    if (typeof operation.value === "string" && !texts.includes(operation.value)) {
       return this.#report(
         "S17",
         operation,
-        `succeeded at index ${index}, but the command there writes ${value ?? "no text"}`,
+        `succeeded at index ${index}, but the command there writes ${texts.join(" and ") || "no text"}`,
       );
     }
     const previous =

@@ -22,10 +22,18 @@ export function readingOf(payload: Uint8Array, formatVersion: number): Reading {
   return { sessionCommand, command, stamp: holdsOne ? stampOf(sessionCommand.payload) : undefined };
 }
 
-/** The text that a command writes. Each text is written by only one operation. */
-export function textWrittenBy(command: KvCommand | undefined): string | undefined {
-  if (command === undefined || !("value" in command)) return undefined;
-  return typeof command.value === "string" ? command.value : undefined;
+/** Returns the commands in a pack, or the command itself. */
+export function partsOf(command: KvCommand | undefined): readonly KvCommand[] {
+  if (command?.type === "pack") return command.puts;
+  if (command?.type === "job-pack") return command.jobs.filter((job) => job !== undefined);
+  return command === undefined ? [] : [command];
+}
+
+/** The texts that a command writes. Each text is written by only one operation. */
+export function textsWrittenBy(command: KvCommand | undefined): readonly string[] {
+  return partsOf(command).flatMap((part) =>
+    "value" in part && typeof part.value === "string" ? part.value : [],
+  );
 }
 
 export class Readings {

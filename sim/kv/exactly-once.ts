@@ -8,15 +8,15 @@ import type { LogIndex } from "../../src/core/types.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { readingOf, textWrittenBy } from "./decoded-commands.ts";
+import { readingOf, textsWrittenBy } from "./decoded-commands.ts";
 import type { KvOperation } from "./operation.ts";
 
 /** A decoded command in the log. */
 interface Copy {
   /** Identifies the client's command. All copies of a command have the same name. */
   readonly name: string | undefined;
-  /** The text that the command writes. Each text is requested only once. */
-  readonly value: string | undefined;
+  /** The texts that the command writes. Each text is requested only once. */
+  readonly texts: readonly string[];
 }
 
 interface Executed {
@@ -73,11 +73,13 @@ export class OnceChecks {
    * Also finds a write that was executed twice under different sessions or sequence numbers, because a client wrongly
    * repeated it.
    */
-  #onExecuted(view: NodeView, { value }: Copy, index: LogIndex): void {
-    if (value === undefined || !this.#hasUniqueTexts) return;
-    const before = this.#written.get(value);
-    if (before === undefined) this.#written.set(value, index);
-    else this.#report(view, `executed the write of ${value} again at ${index}, after ${before}`);
+  #onExecuted(view: NodeView, { texts }: Copy, index: LogIndex): void {
+    if (!this.#hasUniqueTexts) return;
+    for (const text of texts) {
+      const before = this.#written.get(text);
+      if (before === undefined) this.#written.set(text, index);
+      else this.#report(view, `executed the write of ${text} again at ${index}, after ${before}`);
+    }
   }
 
   #report(view: NodeView, text: string): void {
@@ -87,10 +89,10 @@ export class OnceChecks {
 
 function copyIn(payload: Uint8Array): Copy {
   const { sessionCommand, command } = readingOf(payload, Infinity);
-  if (sessionCommand?.type !== "command") return { name: undefined, value: undefined };
+  if (sessionCommand?.type !== "command") return { name: undefined, texts: [] };
   return {
     name: `command ${sessionCommand.sequence} of session ${sessionCommand.sessionId} with key ${sessionCommand.sessionKey}`,
-    value: textWrittenBy(command),
+    texts: textsWrittenBy(command),
   };
 }
 

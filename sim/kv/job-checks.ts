@@ -6,6 +6,7 @@
 
 import type { StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
+import { partsOf } from "./decoded-commands.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
@@ -84,11 +85,10 @@ export class JobChecks {
     const { readings, model } = this.#machines;
     const jobs: AddedJob[] = [];
     for (let index = 1; index <= model.lastIndex; index += 1) {
-      const command = readings.at(index)?.command;
-      if (command?.type !== "enqueue" || command.queue !== QUEUE || isReminder(command.id))
-        continue;
       if (indexIn(this.#machines.resultAt(index)) !== index) continue;
-      jobs.push({ ...(JSON.parse(command.data) as JobData), id: command.id });
+      for (const part of partsOf(readings.at(index)?.command))
+        if (part.type === "enqueue" && part.queue === QUEUE && !isReminder(part.id))
+          jobs.push({ ...(JSON.parse(part.data) as JobData), id: part.id });
     }
     return jobs;
   }

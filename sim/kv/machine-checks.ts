@@ -12,7 +12,7 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { Model } from "./model.ts";
 import { indexIn, OnceChecks } from "./exactly-once.ts";
-import { Readings } from "./decoded-commands.ts";
+import { partsOf, Readings } from "./decoded-commands.ts";
 import { QueueLimits } from "./queue-limits.ts";
 import { problemOf } from "./schedule-checks.ts";
 import { differenceFrom } from "./snapshot-difference.ts";
@@ -74,8 +74,10 @@ export class MachineChecks {
     const commands: GoldenCommand[] = [];
     for (let index = 1; index <= this.#ghost.golden.lastIndex; index += 1) {
       if (indexIn(this.#results[index]) !== index) continue;
-      const command = goldenCommand(index, this.readings.at(index)?.command);
-      if (command !== undefined) commands.push(command);
+      for (const part of partsOf(this.readings.at(index)?.command)) {
+        const command = goldenCommand(index, part);
+        if (command !== undefined) commands.push(command);
+      }
     }
     return commands;
   }

@@ -13,6 +13,8 @@ export interface KvOperation extends ClientOperation {
   readonly value: string | number | undefined;
   /** For a compare-and-set: the expected value, or `undefined` if the key must be absent. */
   readonly expected: string | undefined;
+  /** Whether this is a put that does not ask for the value before it, so that it can share a log entry. */
+  readonly isPlain?: boolean;
   /** Status of a write with the outcome `"ok"`: whether it changed the key, or why not. */
   status: string | undefined;
   /** With the outcome `"ok"`: the value that was read, or the one before a write. `undefined` if the key was absent. */

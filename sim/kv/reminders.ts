@@ -9,6 +9,7 @@ import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
 import { pause } from "../../src/util/scope.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Rng } from "../util/random.ts";
+import { partsOf } from "./decoded-commands.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { QUEUE } from "./process.ts";
@@ -73,11 +74,12 @@ function problemOf(id: string, { golden }: Ghost, machines: MachineChecks): stri
   const orders: Order[] = [];
   let done: Order | undefined;
   for (let index = 1; index <= lastIndex; index += 1) {
-    const { command } = machines.readings.at(index) ?? {};
+    const command = partsOf(machines.readings.at(index)?.command).find(
+      (part) => part.type === "enqueue" && part.queue === QUEUE && part.id === id,
+    );
     const entry = golden.at(index)?.entry;
     const time = entry?.kind === "command" ? entry.time : 0;
-    const isOrder = command?.type === "enqueue" && command.queue === QUEUE && command.id === id;
-    if (isOrder && indexIn(machines.resultAt(index)) === index)
+    if (command?.type === "enqueue" && indexIn(machines.resultAt(index)) === index)
       orders.push({ index, data: command.data, dueAt: time + (command.delayMs ?? 0) });
     const written = store.at(lastRunOf(id), index);
     if (written?.index !== index) continue;

@@ -120,6 +120,14 @@ export class StoreModel {
       case "pack":
         for (const put of command.puts) this.#operate(put, moment);
         return OK;
+      case "job-pack": {
+        const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
+        for (const [at, job] of command.jobs.entries()) {
+          const status = job && this.#operate(job, moment).status;
+          if (status === "updated" || status === "full") result[status].push(at);
+        }
+        return result;
+      }
       case "transaction":
         return this.#transaction(command, moment);
       case "call":

@@ -114,10 +114,12 @@ function callIn(command: KvCommand): Call | undefined {
   }
 }
 
-function resultOf({ outcome, status, found, foundIndex, index }: KvOperation): Result | undefined {
+function resultOf(operation: KvOperation): Result | undefined {
+  const { outcome, status, found, foundIndex, index, isPlain } = operation;
   if (outcome === "rejected") return { status: "rejected", previous: undefined, index: undefined };
   if (outcome !== "ok") return undefined;
-  return { status: statusFrom(status), previous: { value: found, index: foundIndex }, index };
+  const previous = isPlain === true ? undefined : { value: found, index: foundIndex };
+  return { status: statusFrom(status), previous, index };
 }
 
 function statusFrom(status: string | undefined): ResultStatus {

@@ -83,7 +83,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
       ),
     ),
   );
-  const operations = withLedgers(rng("ledgers"), withoutLedgers);
+  const operations = withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), withoutLedgers));
   const state = drawState(rng("state"), profile, nodes);
   // With a state on disk, a member's own snapshots have no chunks.
   const hasLongSnapshots =
@@ -344,6 +344,21 @@ function withLedgers(
   });
   const chosen = new Set(groups.flat());
   return operations.map((each) => (chosen.has(each) ? { ...each, type: "ledger" } : each));
+}
+
+/** Adds further puts to some puts, in half of the seeds. Some have the same key, and some give up before the others. */
+function withPacks(
+  rng: Rng,
+  profile: Profile,
+  operations: readonly PlannedOperation[],
+): readonly PlannedOperation[] {
+  if (profile === "calm" || rng.chance(500_000)) return operations;
+  const draw = () => ({ key: rng.below(6), deadlineMs: rng.pick([5, 50, 300, 5000, 5000]) });
+  return operations.map((operation) =>
+    operation.type === "put" && rng.chance(400_000)
+      ? { ...operation, together: Array.from({ length: rng.between(1, 4) }, draw) }
+      : operation,
+  );
 }
 
 /** Makes a few writes large in some seeds, so that snapshots have several chunks and messages take longer. */

@@ -144,6 +144,8 @@ export interface PlannedOperation {
   readonly bytes?: number;
   /** Whether a lease is enough for a `get`. Ignored if the clocks do not allow leases. */
   readonly lease?: boolean;
+  /** For a `put`: further puts of the same client in the same turn. None of them asks for the previous value, so they can share a log entry. */
+  readonly together?: readonly Pick<PlannedOperation, "key" | "deadlineMs">[];
 }
 
 export const OPERATION_TYPES = [

@@ -21,6 +21,7 @@ import type { CallOptions, ClientSettings } from "./options.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import {
   adviceOn,
+  callsOf,
   isForAnyNode,
   isForStateMachine,
   isUnsettled,
@@ -30,7 +31,14 @@ import {
   ReadRequest,
   retryDelay,
 } from "./operation.ts";
-import type { LaneName, OperationRequest, RequestOwner } from "./operation.ts";
+import type {
+  LaneName,
+  OperationRequest,
+  RequestOwner,
+  SharedCommand,
+  WriteRequest,
+} from "./operation.ts";
+import { Pack } from "./pack.ts";
 import { MAX_ITEMS_PER_FRAME, MAX_WAITING } from "../protocol/responses.ts";
 import type {
   ClientResponse,
@@ -121,6 +129,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #moveReason: RaftError | undefined;
   /** Whether a response has reported a busy node. The client then waits at the end of the current frame. */
   #mustWait = false;
+  /** False after a member has refused a pack as too large. */
+  #mayPack = true;
 
   constructor(settings: ClientSettings, cluster: KnownCluster) {
     const { endpoints, random, clock } = settings;
@@ -197,6 +207,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   onResponse(owner: RequestOwner, response: ClientResponse): void {
+    if (typeof owner !== "string" && !(owner instanceof Operation)) {
+      for (const call of owner.calls) this.onResponse(call, response);
+      return;
+    }
     this.#freePlace(owner);
     if (owner === "cancel") return;
     if (owner === "ping") return this.#onPong(response);
@@ -209,7 +223,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   onWaiting(owner: RequestOwner, id: number): void {
-    if (typeof owner === "string") return;
+    if (!(owner instanceof Operation)) return;
     this.#freePlace(owner);
     // This is no progress yet: a follower lets queries wait each time that it refuses a write.
     owner.waits(id);
@@ -227,7 +241,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
    * and the status also says what a change of the members waits for.
    */
   onSilence(): void {
-    const operations = this.#connection?.unanswered.filter(isUnsettled) ?? [];
+    const operations = this.#sentCalls();
     if (this.#isPinging || this.#connection === undefined) return;
     const needsLeader = operations.some(
       ({ request }) => isForStateMachine(request) && !isForAnyNode(request),
@@ -252,9 +266,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     // These may be set by a frame that was not processed to its end.
     this.#moveReason = undefined;
     this.#mustWait = false;
-    const again = unanswered.filter(isUnsettled);
+    const again = callsOf(unanswered).filter(isUnsettled);
     for (const operation of again) operation.lost(error);
-    for (const owner of unanswered) this.#freePlace(owner);
+    for (const owner of callsOf(unanswered)) this.#freePlace(owner);
     for (const lane of this.#allLanes)
       lane.queue.addFirst(again.filter((operation) => this.#lanes[operation.lane] === lane));
     this.#abandoned = [];
@@ -278,7 +292,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   #freePlace(owner: RequestOwner): void {
-    if (typeof owner === "string" || !owner.hasPlace) return;
+    if (!(owner instanceof Operation) || !owner.hasPlace) return;
     owner.hasPlace = false;
     this.#lanes[owner.lane].inFlight -= 1;
   }
@@ -290,7 +304,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       if (response.error.code !== "RAFT_OVERLOADED") return this.#onFailed("ping", response.error);
       return this.#connection?.onAlive();
     }
-    const operations = this.#connection?.unanswered.filter(isUnsettled) ?? [];
+    const operations = this.#sentCalls();
     // A request whose caller has given up must not keep the connection open if it is never answered.
     if (operations.length > 0) this.#connection?.onAlive();
     this.#progressed();
@@ -367,7 +381,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     }
   }
 
-  #onFailed(owner: RequestOwner, error: RaftError): void {
+  #onFailed(owner: Exclude<RequestOwner, SharedCommand>, error: RaftError): void {
     // The response to a cancellation.
     if (owner instanceof Operation && owner.settled && owner.waitingId !== undefined) return;
     if (error.code === "RAFT_NOT_ADMITTED") this.#notAdmitted = error;
@@ -377,10 +391,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     } else if (isUnsettled(owner)) {
       if (error.outcome === "rejected") owner.refused(error);
       else owner.lost(error);
-      if (advice === "give up") {
-        this.#fail(owner, error.code, error.message, error);
-        return;
-      }
+      if (error.code === "RAFT_TOO_LARGE" && owner.pack !== undefined && !owner.maybeApplied) {
+        this.#mayPack = false;
+        owner.unpack();
+      } else if (advice === "give up") return this.#fail(owner, error.code, error.message, error);
       this.#enqueue(owner);
       if (advice === "wait" && owner.lane === "polls") return this.#pausePolls();
     }
@@ -472,11 +486,14 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         if (first !== undefined) outgoing.push(first);
         continue;
       }
-      queue.delete(operation);
-      operation.sent();
+      for (const call of operation.pack?.calls ?? [operation]) {
+        if (call === next) next = call.behind;
+        queue.delete(call);
+        if (!call.settled) call.sent();
+      }
       operation.hasPlace = true;
       lane.inFlight += 1;
-      outgoing.push({ owner: operation, body });
+      outgoing.push({ owner: operation.pack ?? operation, body });
       bytes += bodyBytes(body);
     }
     return bytes;
@@ -523,7 +540,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
             "RAFT_LOST",
             "the cluster of the lease was replaced or rolled back",
           );
-        else if (!this.#check.isOpen) return this.#bodyOfWrite(operation, request.command);
+        else if (!this.#check.isOpen) return this.#bodyOfWrite(operation, request);
         return undefined;
       }
     }
@@ -539,7 +556,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     return !operation.settled;
   }
 
-  #bodyOfWrite(operation: Operation, payload: Uint8Array): RequestBody | undefined {
+  #bodyOfWrite(operation: Operation, request: WriteRequest): RequestBody | undefined {
+    const isNew = operation.session === undefined;
     const session = this.#sessions.sessionFor(operation);
     if (session === "wait") return undefined;
     if (session === "lost") {
@@ -547,6 +565,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       this.#fail(operation, "RAFT_SESSION_EXPIRED", text);
       return undefined;
     }
+    if (isNew && this.#mayPack) Pack.form(operation, request);
+    const payload = operation.pack?.commandAfter(operation) ?? request.command;
     const { key: sessionKey, id: sessionId, lowestOutstanding } = session;
     const place = { sessionKey, sessionId, sequence: operation.sequence, lowestOutstanding };
     return { type: "propose", command: { type: "command", ...place, payload } };
@@ -651,8 +671,11 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   #unsettled(): Operation[] {
-    const sent = (this.#connection?.unanswered ?? []).filter(isUnsettled);
-    return [...sent, ...this.#allLanes.flatMap(({ queue }) => [...queue])];
+    return [...this.#sentCalls(), ...this.#allLanes.flatMap(({ queue }) => [...queue])];
+  }
+
+  #sentCalls(): Operation[] {
+    return callsOf(this.#connection?.unanswered).filter(isUnsettled);
   }
 
   /** Closes the session, so that the members need not keep it until it expires. */

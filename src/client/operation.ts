@@ -38,6 +38,20 @@ export type OperationRequest =
   /** Changes the members or the leader; see `MemberRequest`. An attempt after an unknown outcome sends `repetition`. */
   | { readonly type: "members"; readonly query: Uint8Array; readonly repetition: Uint8Array };
 
+/** Joins the commands of several calls into one, and splits its result; see `pack.ts`. */
+export interface Packer {
+  /** A call that has ended has no command. The other calls must find their results whether or not it is left out. */
+  join(commands: readonly (Uint8Array | undefined)[]): Uint8Array;
+  resultAt(result: unknown, position: number): unknown;
+}
+
+/** A pack, as its calls see it. */
+export interface SharedCommand extends Pick<Packer, "resultAt"> {
+  readonly calls: readonly Operation[];
+  commandAfter(first: Operation): Uint8Array;
+  leave(): boolean;
+}
+
 export interface WriteConditions {
   /** The only timeline (`KnownCluster.timeline`) that may receive the command, or `""` if any may. */
   readonly timeline?: string;
@@ -45,6 +59,9 @@ export interface WriteConditions {
   readonly isUrgent?: boolean;
   /** Whether the caller waits for its turn anyway, as for a lock. Thousands of such commands then delay no other call. */
   readonly isWaiter?: boolean;
+  /** Lets the command share a log entry with others that have the same packer and another `key`. Not together with the conditions above. */
+  readonly packer?: Packer | undefined;
+  readonly key?: string | undefined;
 }
 
 export class WriteRequest {
@@ -52,12 +69,16 @@ export class WriteRequest {
   readonly command: Uint8Array;
   readonly isUrgent: boolean;
   readonly isWaiter: boolean;
+  readonly packer: Packer | undefined;
+  readonly key: string | undefined;
   readonly #timeline: string;
 
   constructor(command: Uint8Array, conditions: WriteConditions) {
     this.command = command;
     this.isUrgent = conditions.isUrgent ?? false;
     this.isWaiter = conditions.isWaiter ?? false;
+    this.packer = conditions.packer;
+    this.key = conditions.key;
     this.#timeline = conditions.timeline ?? "";
   }
 
@@ -103,6 +124,9 @@ export class Operation {
   /** The session of a write, and its number there. All attempts share them, unless the session has expired. */
   session: ClientSession | undefined = undefined;
   sequence = 0;
+  /** The pack of a write, and its position there. All calls of a pack have the same session and number. */
+  pack: SharedCommand | undefined = undefined;
+  #position = 0;
   lastError: RaftError | undefined = undefined;
   /** A read moves to the lane of polls when it begins to wait. */
   lane: LaneName;
@@ -159,6 +183,18 @@ export class Operation {
     return this.#maybeApplied || (this.#inFlight && isChange(this.request));
   }
 
+  join(pack: SharedCommand, position: number): void {
+    this.pack = pack;
+    this.#position = position;
+  }
+
+  /** Makes a write of a pack a new one again. No attempt may have taken effect. */
+  unpack(): void {
+    this.#finishInSession();
+    this.pack = undefined;
+    this.session = undefined;
+  }
+
   sent(): void {
     this.#inFlight = true;
   }
@@ -190,7 +226,10 @@ export class Operation {
   /** Resolves the call. Throws if `value` is not a valid answer. */
   succeed(index: LogIndex, value: unknown): void {
     if (this.#settled) return;
-    this.#resolve(index, value);
+    this.#resolve(
+      index,
+      this.pack === undefined ? value : this.pack.resultAt(value, this.#position),
+    );
     this.#settle();
   }
 
@@ -205,12 +244,24 @@ export class Operation {
   #settle(): void {
     this.#settled = true;
     this.#onSettled?.();
-    this.session?.finish(this.sequence);
+    this.#finishInSession();
+  }
+
+  #finishInSession(): void {
+    if (this.pack?.leave() ?? true) this.session?.finish(this.sequence);
   }
 }
 
-/** Receives the response to a request: a call, the session when it is opened or closed, the check of the timeline, a ping or a cancellation. */
-export type RequestOwner = Operation | "session" | "check" | "ping" | "cancel";
+/** Receives the response to a request: a call, a pack of calls, the session when it is opened or closed, the check of the timeline, a ping or a cancellation. */
+export type RequestOwner = Operation | SharedCommand | "session" | "check" | "ping" | "cancel";
+
+/** Returns the calls among these owners. */
+export function callsOf(owners: readonly RequestOwner[] = []): Operation[] {
+  return owners.flatMap((owner) => {
+    if (typeof owner === "string") return [];
+    return owner instanceof Operation ? owner : owner.calls;
+  });
+}
 
 export function isUnsettled(owner: RequestOwner): owner is Operation {
   return owner instanceof Operation && !owner.settled;

@@ -67,7 +67,7 @@ export interface ClientOptions {
    * wait for a change, and as many calls for a lock.
    */
   readonly maxPending?: number | undefined;
-  /** Maximum number of requests in flight. Sending also pauses while they hold 16 MiB. Default 256. */
+  /** Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while they hold 16 MiB. Default 256. */
   readonly maxInFlight?: number | undefined;
 }
 

@@ -95,6 +95,11 @@ export interface StateMachine<
    */
   whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
   /**
+   * Returns the number of writes for which a command stands. Default 1. Only metrics use it. `payload` is what `apply` would receive. It must
+   * not throw, whatever the bytes are.
+   */
+  writesIn?(payload: Uint8Array): number;
+  /**
    * Only needed if the state depends on the wall clock. The members then compare their clocks. The leader calls it before it appends commands
    * to its log, and passes each payload through the function that it returns, if any. `origin` is the agreed time in milliseconds since 1970
    * minus the cluster time, or `undefined` if no majority of the clocks agrees. It rarely changes within a term. Neither function may throw.

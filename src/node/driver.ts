@@ -112,7 +112,10 @@ export class Driver<Result, Query, Answer> {
       pause: () => this.#snapshots.pause,
       hasRoomToRestore: () => this.#snapshots.hasRoomToRestore,
     });
-    this.proposals = new Proposals(limits);
+    this.proposals = new Proposals(
+      limits,
+      (command) => settings.stateMachine.writesIn?.(command) ?? 1,
+    );
     this.#reads = new Reads(stateMachine, limits.maxReads, {
       onDamage: hooks.onFailure,
       agreedTime: this.clocks.timeForReads,

@@ -60,6 +60,7 @@ interface Batch<Result> {
 
 export class Proposals<Result> {
   readonly #limits: NodeLimits;
+  readonly #writesIn: (command: Uint8Array) => number;
   /** Commands that wait for the next turn. */
   #queue = new Queue<Result>(0);
   /** Commands that the core has received in this turn. */
@@ -68,12 +69,13 @@ export class Proposals<Result> {
   #leaderships: Batch<Result>[][] = [[]];
   /** Number of commands in the log without an answer. */
   #inLog = 0;
-  /** Number of commands that the core has added to the log so far. */
+  /** Number of writes in the commands that the core has added to the log so far. */
   accepted = 0;
   /** When the commands of past leaderships time out. `Infinity` if there are none. */
   deadline: number = Infinity;
 
-  constructor(limits: NodeLimits) {
+  constructor(limits: NodeLimits, writesIn: (command: Uint8Array) => number = () => 1) {
+    this.#writesIn = writesIn;
     this.#limits = limits;
   }
 
@@ -137,11 +139,12 @@ export class Proposals<Result> {
     const queue = this.#proposed;
     if (queue === undefined) return;
     this.#proposed = undefined;
+    for (const command of queue.commands.slice(0, accepted))
+      this.accepted += this.#writesIn(command);
     // The log keeps the bytes for as long as it needs them.
     queue.commands = [];
     if (accepted > 0) {
       this.#inLog += accepted;
-      this.accepted += accepted;
       const { term, index: nextIndex } = first;
       this.#leaderships.at(-1)?.push({ term, nextIndex, position: 0, end: accepted, queue });
     }

@@ -30,6 +30,7 @@ import { badFrame, encodeResponses, MAX_WAITING } from "../protocol/responses.ts
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
 import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
 import type { Timeline } from "./timeline.ts";
+import { TrafficMeter } from "./traffic-meter.ts";
 import type { RemoteStatus, Traffic } from "../protocol/status.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 
@@ -92,6 +93,8 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly answerToPlain: (answer: Answer) => unknown;
   /** Returns whether a command can wait for a short time, to be written together with others. By default, none can. */
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  /** Returns the number of writes for which a command stands, for the `traffic` in the status. Default 1. */
+  readonly writesIn?: ((command: Uint8Array) => number) | undefined;
   readonly rewriter?: Rewriter | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
@@ -105,6 +108,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   toPlain: anyFunction,
   answerToPlain: anyFunction,
   canWait: anyFunction,
+  writesIn: anyFunction,
   rewriter: hasMethods("wants", "add"),
   maxOutstanding: integer(1),
   timeline: hasMethods("marksAfter"),
@@ -201,7 +205,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   #outstanding = 0;
   /** The requests that wait for a change, each with the function that ends it. */
   readonly #waiting = new Map<number, (error: RaftError) => void>();
-  /** Those of which the client does not know yet that they wait, and the timer for telling it. */
+  /** The number of writes in each unanswered command that has more than one. */
+  readonly #packs = new Map<number, number>();
+  /** The requests of which the client does not know yet that they wait, and the timer for telling it. */
   #unreported: number[] = [];
   #reportTimer: Timer | undefined;
   /** The highest number of requests that have waited at once. So many responses can come at once. */
@@ -270,13 +276,19 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   }
 
   completed(requestId: number, index: LogIndex, value: Result): void {
-    this.#shared.writes.onAnswer();
+    this.#shared.writes.onAnswer(this.#takeWrites(requestId));
     this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
   }
 
   failed(requestId: number, error: RaftError): void {
-    this.#shared.writes.onFailure();
+    this.#shared.writes.onFailure(this.#takeWrites(requestId));
     this.#fail(requestId, error);
+  }
+
+  #takeWrites(id: number): number {
+    const writes = this.#packs.get(id);
+    if (writes !== undefined) this.#packs.delete(id);
+    return writes ?? 1;
   }
 
   #onWaiting(id: number, cancel: (error: RaftError) => void): void {
@@ -386,7 +398,9 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   }
 
   #submit(command: Uint8Array, id: number): void {
-    this.#shared.writes.onRequest();
+    const writes = this.#options.writesIn?.(command) ?? 1;
+    if (writes !== 1) this.#packs.set(id, writes);
+    this.#shared.writes.onRequest(writes);
     const { rewriter } = this.#options;
     if (rewriter?.wants(command) !== true) return this.#host.submitEncoded(command, this, id);
     rewriter.add({ bytes: command, handler: this, id, isAbandoned: () => this.#closed });
@@ -605,54 +619,5 @@ class PatientCommands {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const submit of waiting) submit();
-  }
-}
-
-/** Measures requests of one kind without a record for each of them: adds up the time for which each number of them was unanswered. */
-class TrafficMeter {
-  readonly #clock: Clock;
-  #answered = 0;
-  #totalMs = 0;
-  #unanswered = 0;
-  #since = 0;
-  /** Whether `#addTime` has read the clock since the running code began. */
-  #isCurrent = false;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  get answered(): number {
-    return this.#answered;
-  }
-
-  get totalMs(): number {
-    this.#addTime();
-    return this.#totalMs;
-  }
-
-  onRequest(): void {
-    this.#addTime();
-    this.#unanswered += 1;
-  }
-
-  onAnswer(): void {
-    this.onFailure();
-    this.#answered += 1;
-  }
-
-  onFailure(): void {
-    this.#addTime();
-    this.#unanswered -= 1;
-  }
-
-  /** Reads the clock once for all requests of a frame, and once for all answers that are given together. */
-  #addTime(): void {
-    if (this.#isCurrent) return;
-    this.#isCurrent = true;
-    this.#clock.soon(() => (this.#isCurrent = false));
-    const now = this.#clock.now();
-    this.#totalMs += this.#unanswered * (now - this.#since);
-    this.#since = now;
   }
 }

@@ -31,6 +31,7 @@ import {
   decodeSessionCommand,
   DEFAULT_RESULTS_PER_SESSION,
   encodeSessionCommand,
+  payloadIn,
 } from "../protocol/sessions.ts";
 import type {
   NumberedCommand,
@@ -254,6 +255,12 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     if (this.#machine.checkCommand === undefined) return;
     const command = decodeSessionCommand(payload);
     if (command !== undefined && "payload" in command) this.#machine.checkCommand(command.payload);
+  }
+
+  writesIn(bytes: Uint8Array): number {
+    if (this.#machine.writesIn === undefined) return 1;
+    const payload = payloadIn(bytes);
+    return payload === undefined ? 1 : this.#machine.writesIn(payload);
   }
 
   /** A client needs a session to delete something, and the number of sessions is limited. */

@@ -142,6 +142,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
     // The result in it was encoded when the session kept it.
     toPlain: packSessionResult,
     answerToPlain: encode,
+    writesIn: (bytes: Uint8Array): number => machine.writesIn?.(bytes) ?? 1,
     canWait:
       canWait &&
       ((bytes: Uint8Array) => {

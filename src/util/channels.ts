@@ -14,7 +14,7 @@ export interface MonitoringEvents {
   readonly "quorate:turn": {
     readonly member: string;
     readonly durationMs: number;
-    /** Number of commands that the member has added to the log as the leader in this turn. */
+    /** Number of commands that the member has added to the log as the leader in this turn. Calls that share a log entry count one each. */
     readonly proposals: number;
     readonly role: Role;
     readonly term: Term;

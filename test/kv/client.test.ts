@@ -409,7 +409,7 @@ describe("busy nodes", () => {
     const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500 });
     await outcome(clock, client.put("warm", "up"));
     cluster.script.push("hold", "hold", "hold", "hold");
-    const calls = Promise.all([1, 2, 3, 4].map((n) => client.put(`k${n}`, n)));
+    const calls = Promise.all([1, 2, 3, 4].map((n) => client.put("k", n)));
     for (let n = 0; n < 4; n += 1) {
       await clock.advance(400);
       cluster.release(1);

@@ -121,6 +121,12 @@ const EXAMPLES: {
       "00 9b a7656e7175657565 a171a169a27b7dd40000d40000d4000005 d40000a16e9401020304",
     ],
   ],
+  "job-pack": [
+    [
+      { type: "job-pack", jobs: [undefined, enqueue] },
+      "08 0002 00000000 00000026 00 9b a7656e7175657565 a171a169a27b7d d40000d40000d40000d40000d40000d40000d40000",
+    ],
+  ],
   publish: [
     [
       { type: "publish", topic: "t", id: "i", data: "1", nonce: "n" },

@@ -1,6 +1,7 @@
 /** Sends the commands and queries of a client to the store. */
 
 import type { Calls } from "../../client/calls.ts";
+import type { Packer, WriteConditions } from "../../client/operation.ts";
 import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import { detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
@@ -11,10 +12,11 @@ import type { Answered, Applied } from "../../interfaces/results.ts";
 import { format } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
-import { encodeCommand } from "../protocol/commands.ts";
+import { encodeCommand, encodeJobPack, encodePack, isPlain } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { fullQueueText } from "../protocol/job-operations.ts";
 import type { JobTarget } from "../protocol/job-operations.ts";
+import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
@@ -96,7 +98,7 @@ function propose<Result>(
 ): Promise<Applied<Result>> {
   const { clock } = calls.settings;
   const bytes = encodeCommand(command);
-  const conditions = {
+  const conditions = packingOf(command) ?? {
     // In another timeline, the same id can belong to the lease of another client.
     timeline: refersToLease(command) ? calls.timeline : "",
     // The lease could otherwise end because the client has many other calls.
@@ -115,6 +117,27 @@ function propose<Result>(
   const send = (): Promise<Applied<Result>> =>
     calls.propose(bytes, accept, options, rules, conditions);
   return send();
+}
+
+const PUTS: Packer = {
+  join: (puts) => encodePack(puts.filter((put) => put !== undefined)),
+  resultAt: (result) => result,
+};
+
+const JOBS: Packer = {
+  join: encodeJobPack,
+  resultAt(value, position) {
+    const result = value as KvResult;
+    if (result.status !== "packed") return result;
+    if (result.full.includes(position)) return FULL;
+    return result.updated.includes(position) ? UPDATED : ADDED;
+  },
+};
+
+/** Returns the conditions of a command that can share a log entry with others. */
+function packingOf(command: KvCommand): WriteConditions | undefined {
+  if (command.type === "put" && isPlain(command)) return { packer: PUTS, key: command.key };
+  return command.type === "enqueue" ? { packer: JOBS, key: command.id } : undefined;
 }
 
 function refersToLease(command: KvCommand): boolean {

@@ -61,7 +61,7 @@ export interface KvRead<Value = KvValue> {
 
 /** The result of a write. */
 export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>, "previous"> {
-  /** Log index of the write. */
+  /** Log index of the write. Puts of other keys that the client has made at the same time can have the same one. */
   readonly index: LogIndex;
   /** `"ok"`, or the reason why the write has changed nothing. */
   readonly status: Exclude<KvOperationResult["status"], Refusal>;

@@ -21,7 +21,13 @@ import type { Wait } from "../../interfaces/waiting.ts";
 import { loadWhenOpen } from "../../tables/load-when-open.ts";
 import { memoryTables } from "../../tables/memory.ts";
 import { isPromise } from "../../util/promises.ts";
-import { adviceFor, decodeCommand, FORMAT_VERSION, STORE_NAME } from "../protocol/commands.ts";
+import {
+  adviceFor,
+  callsIn,
+  decodeCommand,
+  FORMAT_VERSION,
+  STORE_NAME,
+} from "../protocol/commands.ts";
 import type { CommandType, KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
@@ -182,6 +188,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   /** Refuses commands that the caller has encoded: `quorate/kv` does not export their format. */
   encodeCommand(): never {
     throw new TypeError("the key-value store accepts only commands of a KvClient");
+  }
+
+  writesIn(payload: Uint8Array): number {
+    return callsIn(payload);
   }
 
   whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {

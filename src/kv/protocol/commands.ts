@@ -4,6 +4,7 @@
  * ```
  * plain put:   | kind | key length (16 bits) | key | value length (32 bits) | value |
  * pack:        | kind | number of puts (16 bits) | plain put ... |
+ * job pack:    | kind | number of places (16 bits) | length (32 bits) | enqueue, or nothing | ... |
  * all others:  | kind | MessagePack array of the type and the fields |
  * ```
  *
@@ -19,7 +20,7 @@
 import { rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
 import { ByteReader, ByteWriter, readUint16 } from "../../codec/bytes.ts";
-import { integer } from "../../util/check-options.ts";
+import { integer, optional } from "../../util/check-options.ts";
 import { decode, encode, malformed } from "../../codec/msgpack.ts";
 import { arrayOf, pack, unpack, variants } from "../../codec/rules.ts";
 import { MAX_PACKED_CALLS } from "../../protocol/sessions.ts";
@@ -47,6 +48,12 @@ export const FORMAT_VERSION = 1;
 const { key: keyRule, value: valueRule } = keyOperations.put.fields;
 const plainPut = variants({ put: { key: keyRule, value: valueRule } });
 
+export interface JobPackResult {
+  readonly status: "packed";
+  readonly updated: readonly number[];
+  readonly full: readonly number[];
+}
+
 export const commands = {
   /** Raises the format version of the store. It is invalid unless `version` is the next one. Only the leader sends it. */
   format: command({
@@ -65,6 +72,17 @@ export const commands = {
   ...leaseCommands,
   ...lockCommands,
   ...jobOperations,
+  /**
+   * The jobs of several calls of a client, with different ids. Each is added or refused on its own, and the result has the positions of those whose
+   * status is not "added". The place of a call that has ended is empty, so that all copies of the command have the same positions.
+   */
+  "job-pack": command({
+    fields: {
+      jobs: arrayOf(optional(commandIn({ enqueue: jobOperations.enqueue })), MAX_PACKED_CALLS),
+    },
+    result: resultOf<JobPackResult>(),
+    whenDiskIsFull: "refuse",
+  }),
   ...jobCommands,
   ...scheduleCommands,
   ...machineCommands,
@@ -90,6 +108,7 @@ const CALL = 4;
 const JSON_PUT = 5;
 const NUMBER_PUT = 6;
 const PACK = 7;
+const JOB_PACK = 8;
 const STAMP = 16;
 
 const STAMP_BYTES = 9;
@@ -106,6 +125,8 @@ export function encodeCommand(given: KvCommand): Uint8Array {
   const [problem] = commandRule("the command", given);
   if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
   if (given.type === "pack") return encodePack(given.puts.map(encodePut));
+  if (given.type === "job-pack")
+    return encodeJobPack(given.jobs.map((job) => job && encodeCommand(job)));
   if (given.type === "put" && isPlain(given)) return encodePut(given);
   const packed = encode(pack(commandRule, given));
   const writer = new ByteWriter(1 + packed.length);
@@ -124,7 +145,7 @@ export function decodeCommand(payload: Uint8Array, version: number): KvCommand |
   try {
     if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) {
       const reader = new ByteReader(bytes);
-      const found = kind === PACK ? readPack(reader) : readPut(reader);
+      const found = readFixed(reader, version);
       return reader.isAtEnd ? found : undefined;
     }
     const found = unpack(commandRule, decode(bytes.subarray(1))) as KvCommand;
@@ -150,10 +171,24 @@ export function encodePack(puts: readonly Uint8Array[]): Uint8Array {
   return writer.bytes;
 }
 
+/** Joins encoded commands of the type "enqueue". */
+export function encodeJobPack(jobs: readonly (Uint8Array | undefined)[]): Uint8Array {
+  const writer = new ByteWriter(
+    jobs.reduce((sum, job) => sum + 4 + (job?.length ?? 0), PACK_HEAD_BYTES),
+  );
+  writer.byte(JOB_PACK);
+  writer.uint16(jobs.length);
+  for (const job of jobs) {
+    writer.uint32(job?.length ?? 0);
+    if (job !== undefined) writer.bytesOf(job);
+  }
+  return writer.bytes;
+}
+
 /** Returns the number of calls for which an encoded command stands. Never throws. */
 export function callsIn(payload: Uint8Array): number {
   const at = payload[0] === STAMP ? STAMP_BYTES : 0;
-  return payload[at] === PACK ? readUint16(payload, at + 1) : 1;
+  return payload[at] === PACK || payload[at] === JOB_PACK ? readUint16(payload, at + 1) : 1;
 }
 
 /** Puts a stamp in front of an encoded command. */
@@ -231,13 +266,28 @@ function kindOfPut(value: StoredValue): number {
   return value instanceof Uint8Array ? BYTES_PUT : JSON_PUT;
 }
 
-function readPack(reader: ByteReader): KvCommand<"pack"> {
+/** Reads a command that is not in MessagePack. */
+function readFixed(reader: ByteReader, version: number): KvCommand {
+  if (reader.next === PACK) return { type: "pack", puts: readPack(reader, () => readPut(reader)) };
+  if (reader.next !== JOB_PACK) return readPut(reader);
+  return { type: "job-pack", jobs: readPack(reader, () => readJob(reader, version)) };
+}
+
+function readPack<Item>(reader: ByteReader, readItem: () => Item): readonly Item[] {
   reader.byte();
   const count = reader.uint16();
   if (count > MAX_PACKED_CALLS) throw malformed("pack");
-  const puts: KvCommand<"put">[] = [];
-  while (puts.length < count) puts.push(readPut(reader));
-  return { type: "pack", puts };
+  const items: Item[] = [];
+  while (items.length < count) items.push(readItem());
+  return items;
+}
+
+function readJob(reader: ByteReader, version: number): KvCommand<"enqueue"> | undefined {
+  const bytes = reader.bytes(reader.uint32());
+  if (bytes.length === 0) return undefined;
+  const job = bytes[0] === USUAL ? decodeCommand(bytes, version) : undefined;
+  if (job?.type !== "enqueue") throw malformed("pack");
+  return job;
 }
 
 function readPut(reader: ByteReader): KvCommand<"put"> {

@@ -4,8 +4,8 @@ import type { LogIndex } from "../../core/types.ts";
 import type { StoredValue } from "./values.ts";
 
 /**
- * A value and the log index of the command that wrote it. The index is unique within the cluster, so it can serve as a
- * fencing token there.
+ * A value and the log index of the command that wrote it. Each command that writes a key has a higher index than the one before, so
+ * the index can serve as a fencing token for this key within the cluster. Different keys can have the same index.
  */
 export interface VersionedValue<Value = StoredValue> {
   readonly value: Value;

@@ -67,13 +67,18 @@ describe("checkWitness refuses", () => {
     });
   });
 
-  test("two writes with the same index", () => {
-    const other = answered("c2", { op: "put", key: "other", value: "b" }, [1, 2], { index: 1 });
-    expect(checkWitness([written, other])).toEqual({
-      type: "violation",
-      violation: { type: "shared-index", earlier: written, operation: other },
-    });
-  });
+  test.each([put("b"), { op: "delete", key: "other" } as const])(
+    "two writes with the same index, unless they are puts of different keys: %j",
+    (call) => {
+      const packed = answered("c2", { op: "put", key: "other", value: "b" }, [1, 2], { index: 1 });
+      expect(checkWitness([written, packed]).type).toBe("linearizable");
+      const other = answered("c2", call, [1, 2], { index: 1 });
+      expect(checkWitness([written, other])).toEqual({
+        type: "violation",
+        violation: { type: "shared-index", earlier: written, operation: other },
+      });
+    },
+  );
 });
 
 describe("checkWitness with reads at the same index", () => {

@@ -101,9 +101,15 @@ export class Jobs {
   }
 
   /** Returns the handlers of all commands for jobs. `execute` is for the operations of jobs that are done. */
-  handlers(execute: Execute): Handlers<JobOperation["type"] | JobCommand["type"]> {
+  handlers(execute: Execute): Handlers<JobOperation["type"] | JobCommand["type"] | "job-pack"> {
     return {
       enqueue: (command, moment) => this.#enqueue(command, moment),
+      "job-pack": ({ jobs }, moment) => {
+        const statuses = jobs.map((job) => job && this.#enqueue(job, moment).status);
+        const positionsOf = (status: string): number[] =>
+          [...statuses.keys()].filter((at) => statuses[at] === status);
+        return { status: "packed", updated: positionsOf("updated"), full: positionsOf("full") };
+      },
       publish: (command, moment) => this.#publish(command, moment),
       finish: (command, moment) => {
         const workerKey = keyOfWorker(command);

@@ -1,0 +1,74 @@
+/**
+ * Packs: writes of one client that share a command. A pack costs one request, one number of the session and one log entry, and most of the time
+ * of a small write goes to these.
+ *
+ * A pack is formed of new writes that already wait to be sent, so no call waits for another one. Each call keeps its own `Operation`, with its
+ * time limit, its signal and its outcome. A call that has ended is left out of later attempts. No call joins later, because the session
+ * would answer it with the result of an earlier copy.
+ */
+
+import { MAX_PACKED_CALLS } from "../protocol/sessions.ts";
+import type { Operation, Packer, SharedCommand, WriteRequest } from "./operation.ts";
+
+/** Maximum size of the commands in a pack, in bytes. Larger writes gain nothing. */
+const MAX_PACK_BYTES: number = 64 * 1024;
+
+export class Pack implements SharedCommand {
+  /** In the order of the queue, including the calls that have ended. */
+  readonly calls: readonly Operation[];
+  readonly #packer: Packer;
+  #remaining: number;
+
+  /**
+   * Packs a new write with those behind it in the queue, if any fit. The pack ends before any other write, so that writes stay in their order.
+   * It also ends before a key that it has, because each write of a key needs a log index of its own.
+   */
+  static form(first: Operation, { packer, key, command }: WriteRequest): void {
+    if (packer === undefined || first.behind === undefined) return;
+    const calls = [first];
+    const keys = new Set([key]);
+    let bytes = command.length;
+    let next: Operation | undefined = first.behind;
+    for (let seen = 1; next !== undefined && seen < MAX_PACKED_CALLS; seen += 1) {
+      const { request }: Operation = next;
+      if (request.type === "write") {
+        bytes += request.command.length;
+        if (request.packer !== packer || bytes > MAX_PACK_BYTES) break;
+        if (next.session !== undefined || keys.has(request.key)) break;
+        keys.add(request.key);
+        calls.push(next);
+      }
+      next = next.behind;
+    }
+    if (calls.length === 1) return;
+    const pack = new Pack(calls, packer);
+    for (const [position, call] of calls.entries()) call.join(pack, position);
+  }
+
+  private constructor(calls: readonly Operation[], packer: Packer) {
+    this.calls = calls;
+    this.#packer = packer;
+    this.#remaining = calls.length;
+  }
+
+  /** Returns the command for the next attempt, and gives all its calls the session and the number of `first`. */
+  commandAfter(first: Operation): Uint8Array {
+    const commands = this.calls.map((call) => {
+      if (call.settled) return undefined;
+      call.session = first.session;
+      call.sequence = first.sequence;
+      return (call.request as WriteRequest).command;
+    });
+    return this.#packer.join(commands);
+  }
+
+  resultAt(result: unknown, position: number): unknown {
+    return this.#packer.resultAt(result, position);
+  }
+
+  /** Notes that a call has left. Returns whether it was the last one. */
+  leave(): boolean {
+    this.#remaining -= 1;
+    return this.#remaining === 0;
+  }
+}

@@ -1,0 +1,51 @@
+/** Measures requests of one kind without a record for each of them: adds up the time for which each number of them was unanswered. */
+
+import type { Clock } from "../interfaces/clock.ts";
+
+export class TrafficMeter {
+  readonly #clock: Clock;
+  #answered = 0;
+  #totalMs = 0;
+  #unanswered = 0;
+  #since = 0;
+  /** Whether `#addTime` has read the clock since the running code began. */
+  #isCurrent = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get answered(): number {
+    return this.#answered;
+  }
+
+  get totalMs(): number {
+    this.#addTime();
+    return this.#totalMs;
+  }
+
+  onRequest(count: number = 1): void {
+    this.#addTime();
+    this.#unanswered += count;
+  }
+
+  onAnswer(count: number = 1): void {
+    this.onFailure(count);
+    this.#answered += count;
+  }
+
+  onFailure(count: number = 1): void {
+    this.#addTime();
+    this.#unanswered -= count;
+  }
+
+  /** Reads the clock once for all requests of a frame, and once for all answers that are given together. */
+  #addTime(): void {
+    if (this.#isCurrent) return;
+    this.#isCurrent = true;
+    this.#clock.soon(() => (this.#isCurrent = false));
+    const now = this.#clock.now();
+    this.#totalMs += this.#unanswered * (now - this.#since);
+    this.#since = now;
+  }
+}
