@@ -92,6 +92,8 @@ export class Calls {
    * Sends a query that may wait for a change. By default the call has no time limit, and moves from
    * member to member until one answers. But if none has ever answered, it rejects after the `timeoutMs` of the client. Rejects with
    * `RAFT_LOST` instead of sending the query to another timeline than `timeline`.
+   *
+   * Unlike a local read, a local poll sees everything that this client has seen, and leaves a member that is cut off from the others.
    */
   poll<Value>(
     query: unknown,

@@ -62,6 +62,9 @@ const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
 /** Maximum number of polls in flight, and of commands of waiters, in addition to `maxInFlight` other requests. */
 const MAX_OTHERS_IN_FLIGHT = 256;
 
+/** Number of moves without a pause. After a leader has died, a client may meet it again, and members that still name it. */
+const QUICK_MOVES = 5;
+
 const STATUS: RequestBody = { type: "status" };
 const PING: RequestBody = { type: "ping" };
 
@@ -318,7 +321,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   /** Checks the timeline after the node has run the query. Returns whether the read goes on. */
   #onRead(operation: Operation, request: ReadRequest): boolean {
-    if (request.type !== "local-read") this.#check.onCurrent();
+    if (!request.mayBeStale) this.#check.onCurrent();
     return this.#allowsRead(operation, request);
   }
 
@@ -522,8 +525,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       case "lease-read":
       case "local-read":
         if (!this.#allowsRead(operation, request)) return undefined;
-        // With a wrong clock, the answer to a lease read can be out of date. It must not look like a rollback.
-        if (request.type === "lease-read" && this.#check.isOpen)
+        // A local poll, or a lease read with a wrong clock, can be out of date. It must not look like a rollback.
+        if (this.#check.isOpen && !request.mayBeStale)
           return { type: "read", query: request.query };
         return request;
       case "members":
@@ -575,7 +578,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   async #dial(): Promise<void> {
     const { link, attemptTimeoutMs } = this.#settings;
     const connection = new ClientConnection<RequestOwner>(this, this.#clock, attemptTimeoutMs);
-    const attempt = new Scope(this.#clock, this.#closing.signal).endAfter(attemptTimeoutMs);
+    // After a failure, all clients connect at the same time.
+    const limitMs = attemptTimeoutMs * (this.#moves > 0 ? 2 : 1);
+    const attempt = new Scope(this.#clock, this.#closing.signal).endAfter(limitMs);
     const address = this.#endpoints.current;
     this.#endpoints.onAttempt();
     this.#check = new TimelineCheck(this.#cluster);
@@ -585,7 +590,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       // The connection may have ended in the meantime. `onLost` was called then.
       if (!connection.ended) this.#connection = connection;
     } catch (cause) {
-      const late = `no connection to ${address} within ${attemptTimeoutMs} ms`;
+      const late = `no connection to ${address} within ${limitMs} ms`;
       const isLate = attempt.signal.aborted;
       const code = isLate || !isRaftError(cause) ? "RAFT_CONNECTION_LOST" : cause.code;
       this.#onLost(new RaftError(code, isLate ? late : messageOf(cause), { cause }));
@@ -607,15 +612,15 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   /**
-   * Moves to another node. The first move is immediate, because usually a single node has failed or does not lead.
-   * Before each further move, the client waits longer.
+   * Moves to another node. The first moves are immediate. Before each further one, the client waits longer.
    */
   #moveOn(error: RaftError): void {
     if (this.#closed) return;
     this.#lastError = error;
     const needsLeader = this.#unsettled().some(({ request }) => !isForAnyNode(request));
     this.#endpoints.moveTo(error.leader, needsLeader);
-    if (this.#moves > 0) this.#wait(error.code === "RAFT_OVERLOADED");
+    const isFull = error.code === "RAFT_OVERLOADED";
+    if (this.#moves >= (isFull ? 1 : QUICK_MOVES)) this.#wait(isFull);
     this.#moves += 1;
     this.#scheduleSending();
   }

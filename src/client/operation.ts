@@ -101,6 +101,11 @@ export class ReadRequest {
     this.isPoll = isPoll;
     this.timeline = timeline;
   }
+
+  /** Whether the answer may be arbitrarily old. */
+  get mayBeStale(): boolean {
+    return this.type === "local-read" && !this.isPoll;
+  }
 }
 
 /** The kinds of calls that have a queue and limits of their own, so that thousands of one kind delay no call of another. */
@@ -273,8 +278,8 @@ function isChange({ type }: OperationRequest): boolean {
 }
 
 /** Returns whether any node can answer the request, also without a leader. */
-export function isForAnyNode({ type }: OperationRequest): boolean {
-  return type === "status" || type === "local-read";
+export function isForAnyNode(request: OperationRequest): boolean {
+  return request.type === "status" || (request instanceof ReadRequest && request.mayBeStale);
 }
 
 /** Returns whether the request is a command or a query. */

@@ -52,10 +52,12 @@ export interface ClientOptions {
    * Time in milliseconds without progress after which the client tries another node. Each step of opening a connection
    * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
    * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
-   * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. Default 2000.
+   * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. After a move
+   * to another node, each step of opening the connection has twice the time. Default 1000, by when members with the default
+   * election timeout have replaced a silent leader.
    */
   readonly attemptTimeoutMs?: number | undefined;
-  /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. Default 20. */
+  /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no wait. Default 20. */
   readonly retryBaseMs?: number | undefined;
   /**
    * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few
@@ -130,7 +132,7 @@ const defaults = {
   clock: systemClock,
   random: systemRandom,
   timeoutMs: 10_000,
-  attemptTimeoutMs: 2000,
+  attemptTimeoutMs: 1000,
   retryBaseMs: 20,
   retryMaxMs: 200,
   maxPending: 10_000,

@@ -57,6 +57,12 @@ export interface DriverHooks {
   readonly onFailure: (error: unknown) => void;
 }
 
+/**
+ * Maximum time in milliseconds for which proposals and reads wait after the leader was lost. An election is usually over by then, so they
+ * succeed or name the new leader. It is short because this member may be cut off from a cluster that works.
+ */
+const ELECTION_WAIT_MS = 250;
+
 export class Driver<Result, Query, Answer> {
   readonly raft: Raft;
   readonly members: Members;
@@ -88,6 +94,8 @@ export class Driver<Result, Query, Answer> {
   #timer: Timer | undefined;
   #timerAt = Infinity;
   #wasLeader = false;
+  /** Time until which calls wait for an election. `undefined` while a leader is known. */
+  #electionWaitEnd: number | undefined = -Infinity;
   /** The callbacks of the requests that the next turn answers, in the same order. */
   readonly #onChangeAnswers: ((answer: ChangeAnswer) => void)[] = [];
 
@@ -358,12 +366,8 @@ export class Driver<Result, Query, Answer> {
     const now = this.#settings.clock.now();
     for (const input of this.#inbox.take()) raft.step(now, input);
     this.clocks.onTurn();
-    const commands = this.clocks.isAwaited ? [] : this.#stamped(this.proposals.take());
-    if (commands.length > 0) raft.step(now, { type: "propose", commands });
-    for (const consistency of ["linearizable", "lease"] as const) {
-      const input = this.#reads.take(consistency);
-      if (input !== undefined) raft.step(now, input);
-    }
+    // The commands that a leader has accepted are meant for its term, so they do not wait for the next one.
+    if (this.#wasLeader || now >= this.#noteLeader(now)) this.#passCalls(now);
     if (now >= raft.deadline) raft.step(now, { type: "tick" });
 
     const ready = raft.takeReady();
@@ -378,6 +382,23 @@ export class Driver<Result, Query, Answer> {
     if (!this.#applying) this.#snapshots.onTime(this.#applier.index, raft.state);
     this.#armTimer(now);
     this.#hooks.onTurn(now);
+  }
+
+  /** Notes whether a leader is known. Returns the time until which calls wait for one. */
+  #noteLeader(now: number): number {
+    if (this.raft.state.leader !== undefined) this.#electionWaitEnd = undefined;
+    else this.#electionWaitEnd ??= now + ELECTION_WAIT_MS;
+    return this.#electionWaitEnd ?? -Infinity;
+  }
+
+  /** Passes the queued proposals and reads to the core. */
+  #passCalls(now: number): void {
+    const commands = this.clocks.isAwaited ? [] : this.#stamped(this.proposals.take());
+    if (commands.length > 0) this.raft.step(now, { type: "propose", commands });
+    for (const consistency of ["linearizable", "lease"] as const) {
+      const input = this.#reads.take(consistency);
+      if (input !== undefined) this.raft.step(now, input);
+    }
   }
 
   /** Lets the state machine add the wall time to commands. */
@@ -486,7 +507,9 @@ export class Driver<Result, Query, Answer> {
 
   /** Sets the timer, but only if the new deadline is earlier. A turn that comes too early does no harm. */
   #armTimer(now: number): void {
-    const at = Math.min(this.raft.deadline, this.proposals.deadline);
+    const waitEnd = this.#noteLeader(now);
+    const callsAt = Math.min(this.proposals.deadline, waitEnd > now ? waitEnd : Infinity);
+    const at = Math.min(this.raft.deadline, callsAt);
     if (at >= this.#timerAt) return;
     this.#timer?.cancel();
     this.#timerAt = at;

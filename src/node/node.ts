@@ -164,7 +164,8 @@ export class RaftNode<
   }
 
   /**
-   * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied.
+   * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied. In the first
+   * 250 ms after this member has lost its leader, the command waits for the election. So do reads that are not local.
    *
    * Rejects with a `RaftError`. If its `outcome` is `"rejected"`, the command has no effect, now or later: `RAFT_NOT_LEADER`,
    * `RAFT_NOT_ADMITTED` if this member has no cluster yet, `RAFT_OVERLOADED`, `RAFT_TOO_LARGE`, `RAFT_NO_SPACE`, `RAFT_REPLACED`,

@@ -37,7 +37,7 @@ type RequestOf<Command, Query> =
   | { readonly type: ReadType; readonly query: Query }
   /** Return the status of the node. */
   | { readonly type: "status" }
-  /** Answer as soon as the node has applied everything that is committed. This shows that it still takes part in the cluster. */
+  /** Answer as soon as the node has applied everything that was committed just now. This shows that it still takes part in the cluster. */
   | { readonly type: "ping" }
   /** End the requests that wait and whose ids are in this list. */
   | { readonly type: "cancel"; readonly query: Query }

@@ -143,6 +143,9 @@ const REPORT_WAITING_AT = 32;
 const MAX_WAITING_OF_ALL = 65_536;
 const WAITING_ALWAYS_ALLOWED = 64;
 
+/** For this time in milliseconds, the success of a ping also answers others. Otherwise each idle client would cause rounds of heartbeats. */
+const PONG_LIFE_MS = 50;
+
 const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
 
 /** State that all client connections of a host share. */
@@ -154,6 +157,8 @@ interface SharedState {
   readonly patient: PatientCommands;
   /** Number of requests that wait for a change. */
   waiting: number;
+  /** When the node has last shown for a ping that it takes part in the cluster. */
+  pongAt: number;
 }
 
 const sharedStates = new WeakMap<object, SharedState>();
@@ -192,7 +197,10 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     },
   };
   readonly #pings: CompletionHandler<unknown> = {
-    completed: (id, index) => this.#answer({ type: "done", id, index, value: null }),
+    completed: (id, index) => {
+      this.#shared.pongAt = this.#options.clock.now();
+      this.#answer({ type: "done", id, index, value: null });
+    },
     failed: (id, error) => this.#fail(id, error),
   };
   readonly #maxOutstanding: number;
@@ -366,8 +374,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         return;
       }
       case "ping":
-        this.#outstanding += 1;
-        this.#host.submitBarrier(this.#pings, request.id);
+        this.#ping(request.id);
         return;
       case "diagnose": {
         const value = JSON.stringify(this.#host.diagnostics());
@@ -404,6 +411,13 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     const { rewriter } = this.#options;
     if (rewriter?.wants(command) !== true) return this.#host.submitEncoded(command, this, id);
     rewriter.add({ bytes: command, handler: this, id, isAbandoned: () => this.#closed });
+  }
+
+  #ping(id: number): void {
+    if (this.#options.clock.now() < this.#shared.pongAt + PONG_LIFE_MS)
+      return this.#respond({ type: "done", id, index: 0, value: null });
+    this.#outstanding += 1;
+    this.#host.submitBarrier(this.#pings, id);
   }
 
   #cancel(id: number, ids: unknown): void {
@@ -526,7 +540,14 @@ function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): Sha
   if (known !== undefined) return known;
   const connections: SharedState["connections"] = new Set();
   const [writes, reads] = [new TrafficMeter(clock), new TrafficMeter(clock)];
-  const state = { connections, writes, reads, patient: new PatientCommands(clock), waiting: 0 };
+  const state = {
+    connections,
+    writes,
+    reads,
+    patient: new PatientCommands(clock),
+    waiting: 0,
+    pongAt: -Infinity,
+  };
   sharedStates.set(host, state);
   host.on("members", () => {
     for (const connection of connections) connection.sendCluster();

@@ -195,6 +195,22 @@ describe("finding the leader", () => {
     expect(cluster.dialled.length).toBeLessThan(60);
   });
 
+  test("the client needs no pause to pass a dead leader and a node that still names it", async () => {
+    const { clock, cluster, client } = setUp();
+    await outcome(clock, client.put("k", "v"));
+    const diedAt = clock.now();
+    cluster.dialled.length = 0;
+
+    cluster.down.add("n1");
+    cluster.cut("n1");
+    const call = client.put("k", "w");
+    await clock.until(() => cluster.dialled.includes("n1"));
+    cluster.leader = "n2";
+    await clock.settle(call);
+
+    expect(clock.now()).toBe(diedAt);
+  });
+
   test("the client finds a new leader within 500 ms, however long the election has taken", async () => {
     for (const electionMs of [500, 600, 700, 800, 900, 1000]) {
       // This number results in the longest possible waits.
@@ -268,7 +284,7 @@ describe("addresses that cannot be reached", () => {
     cluster.leader = undefined;
     cluster.deaf.add("n1");
     const call = client.put("k", "v");
-    await clock.advance(3500);
+    await clock.advance(1750);
     expect(cluster.dialled.filter((node) => node === "n1")).toHaveLength(1);
     cluster.leader = "n3";
     const electedAt = clock.now();
@@ -298,7 +314,7 @@ describe("addresses that cannot be reached", () => {
     const { clock, cluster, client } = setUpBehindForwarding({ endpoints: ["n1:1"] });
     cluster.leader = "n3";
 
-    for (const timeoutMs of [10_000, 1000]) {
+    for (const timeoutMs of [9000, 500]) {
       const error = await failure(clock, client.put("k", "v", { timeoutMs }));
 
       expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
@@ -628,7 +644,7 @@ describe("the outcome of failed calls (rule 60)", () => {
       await outcome(clock, client.put("k", "v"));
       cluster.script.push(fate);
       const call = client.put("k", "w", { timeoutMs: 500 });
-      await clock.settle();
+      await clock.until(() => cluster.script.length === 0);
       cluster.leader = undefined;
 
       const error = await failure(clock, call);
@@ -729,11 +745,13 @@ describe("sessions", () => {
     await outcome(clock, client.put("n", 0));
     cluster.script.push("apply and disconnect");
     const call = client.increment("n");
-    const failed = failure(clock, call);
-    await clock.settle();
+    await clock.until(() => cluster.script.length === 0);
     cluster.time = 5000;
 
-    expect(await failed).toMatchObject({ code: "RAFT_SESSION_EXPIRED", outcome: "unknown" });
+    expect(await failure(clock, call)).toMatchObject({
+      code: "RAFT_SESSION_EXPIRED",
+      outcome: "unknown",
+    });
     expect((await outcome(clock, client.get("n"))).value).toBe(1);
     expect((await outcome(clock, client.increment("n"))).value).toBe(2);
   });
@@ -802,7 +820,7 @@ describe("sessions", () => {
     const { clock, cluster, client } = setUp({}, { maxResultsPerSession: 1 });
     await outcome(clock, client.put("k", 0));
     cluster.script.push("swallow");
-    const first = failure(clock, client.put("k", 1, { timeoutMs: 1000 }));
+    const first = failure(clock, client.put("k", 1, { timeoutMs: 900 }));
     await clock.settle();
 
     const second = failure(clock, client.put("k", 2, { timeoutMs: 500 }));

@@ -6,7 +6,7 @@ import { LogStorage } from "../../src/storage/log/storage.ts";
 import { MemoryDisk } from "../../src/storage/memory.ts";
 import type { Storage } from "../../src/interfaces/storage.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
-import type { DeliveryPolicy } from "../../src/transport/memory.ts";
+import type { DeliveryPolicy, MemoryTransport } from "../../src/transport/memory.ts";
 import { Journal } from "./journal.ts";
 import { seededRandom } from "./random.ts";
 import { SlowFolder } from "./slow-folder.ts";
@@ -36,6 +36,7 @@ export interface Server {
   readonly disk: MemoryDisk;
   /** The files of the member since its last start. */
   readonly store: SlowFolder;
+  readonly transport: MemoryTransport;
   readonly machine: Journal;
   readonly node: JournalNode;
   /** Whether the member runs. `false` after a stop or a crash. */
@@ -102,12 +103,13 @@ export class Cluster {
     const storage = new LogStorage(store, { segmentBytes: SEGMENT_BYTES });
     const record = (text: string): void => void this.log.push(text);
     const options = { ...(typeof node === "function" ? node(id) : node), ...overrides };
+    const transport = this.network.transport(`${id}:1`);
     const starting = RaftNode.start({
       id,
       members: this.ids.map((each) => ({ id: each, address: `${each}:1` })),
       stateMachine: machine,
       storage: this.#options.storage?.(storage, id) ?? storage,
-      transport: this.network.transport(`${id}:1`),
+      transport,
       clock: this.clock,
       random: this.random,
       logger: { info: record, warn: record, error: record },
@@ -118,6 +120,7 @@ export class Cluster {
       id,
       disk,
       store,
+      transport,
       machine,
       node: await this.clock.settle(starting),
       isUp: true,
@@ -149,6 +152,12 @@ export class Cluster {
     disk.crash();
     // The node's callbacks cannot be cancelled, but without disk and network they have no effect.
     void node.stop();
+  }
+
+  /** Like `crash`, but the other members notice at once that the process is gone. */
+  async kill(id: string): Promise<void> {
+    await this.server(id).transport.close();
+    this.crash(id);
   }
 
   /** Stops a member gracefully. */

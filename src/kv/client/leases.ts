@@ -521,7 +521,7 @@ export class LeasedKey {
   async isMissing(signal: AbortSignal): Promise<boolean> {
     try {
       const query = { type: "get", key: this.#key } as const;
-      const { answer } = await this.#lease.calls.ask(query, { signal, consistency: "lease" });
+      const { answer } = await this.#lease.calls.ask(query, { signal });
       return answer.found === undefined;
     } catch {
       return false;

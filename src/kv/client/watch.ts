@@ -199,7 +199,8 @@ export class ChangeReader {
   ): Promise<Step | undefined> {
     const query = { type: "changes", ...this.#selection, after: index, wait };
     // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.
-    const consistency = wait ? "lease" : "linearizable";
+    // But the member may not have reached an index that this client has not seen itself.
+    const consistency = wait && timeline !== undefined ? "local" : "linearizable";
     const accept = (_: LogIndex, value: unknown): Step | undefined => {
       const found = changesFrom((value as ChangesAnswer).encoded);
       if (found === undefined) return undefined;
