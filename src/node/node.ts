@@ -431,6 +431,7 @@ export class RaftNode<
     return {
       onMessage: (message) => this.#driver.receive(message),
       onProgress: (from) => this.#driver.onProgress(from),
+      onPeerGone: (from) => this.#driver.report({ type: "peerGone", from }),
       introduce: () => introductionOf(this.state, this.#settings),
       admitPeer: (peer) => {
         const refusal = refusalOf(this.state, introductionOf(this.state, this.#settings), peer);
