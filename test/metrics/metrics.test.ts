@@ -140,7 +140,7 @@ test("the documented programs for prom-client and OpenTelemetry get the metrics 
     ),
   );
   const client = KvClient.connect({ endpoints: members.map(({ address }) => address) });
-  await client.put("key", "value");
+  await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`key ${n}`, "value")));
   const leader = nodes.find((node) => node.status().role === "leader");
   await leader?.stop();
   await client.put("key", "value", { timeoutMs: 100 }).catch(() => undefined);
@@ -149,7 +149,8 @@ test("the documented programs for prom-client and OpenTelemetry get the metrics 
 
   const text = (await allMetrics?.()) ?? "";
   expect(text).toContain("\norders_total 1\n");
-  expect(valueOf(text, "quorate_proposals_total")).toBeGreaterThan(0);
+  // The puts share one log entry, but each of them counts.
+  expect(valueOf(text, "quorate_proposals_total")).toBeGreaterThan(100);
   expect(valueOf(text, "quorate_lost_connections_total", `peer="${leader?.id}"`)).toBe(1);
   expect(valueOf(text, "quorate_client_retries_total")).toBeGreaterThan(0);
   const { resourceMetrics } = await reader.collect();

@@ -51,7 +51,7 @@ describe("the state", () => {
     );
     expect(short(await nextOf(world, client.watch({ prefix: "a/" })))).toEqual([
       "state",
-      4,
+      2,
       "a/1=y",
       "a/2=2",
     ]);
