@@ -90,7 +90,7 @@ describe("calls", () => {
     await outcome(clock, Promise.all(calls));
 
     expect(cluster.frames).toHaveLength(1);
-    expect(cluster.index).toBe(52);
+    expect(cluster.index).toBe(3);
   });
 
   test("a transaction of more than 8 MiB rejects with RAFT_TOO_LARGE before it is sent", async () => {

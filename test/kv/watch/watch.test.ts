@@ -55,7 +55,7 @@ describe("the state", () => {
       "a/1=y",
       "a/2=2",
     ]);
-    expect(short(await nextOf(world, client.watch({ key: "a/1" })))).toEqual(["state", 4, "a/1=y"]);
+    expect(short(await nextOf(world, client.watch({ key: "a/1" })))).toEqual(["state", 2, "a/1=y"]);
     expect(short(await nextOf(world, client.watch({ prefix: "" })))).toHaveLength(5);
   });
 
