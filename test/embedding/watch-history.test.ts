@@ -16,14 +16,14 @@ async function lateEvent(client: KvClient): Promise<string | undefined> {
   return undefined;
 }
 
-test("with watchHistoryBytes of 1 MiB, a watch that is 2 MiB behind gets the state", async () => {
+test("a watch that is 2 MiB behind gets the state with watchHistoryBytes of 1 MiB", async () => {
   const options = { data: await temporaryFolder(), thread: false, logger, timeoutMs: PATIENCE_MS };
   await using db = await embed({ ...options, watchHistoryBytes: MIB });
 
   expect(await lateEvent(db)).toBe("state");
 });
 
-test("with --watch-history-mib 1, a watch that is 2 MiB behind gets the state", async () => {
+test("a watch that is 2 MiB behind gets the state with --watch-history-mib 1", async () => {
   const address = `127.0.0.1:${await freePorts()}`;
   const place = ["--id", "n1", "--peers", `n1=${address}`, "--data", await temporaryFolder()];
   startMember("node", ...place, "--watch-history-mib", "1");
