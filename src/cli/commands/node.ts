@@ -337,6 +337,8 @@ class SeparableTransport implements Transport {
 
   start(context: TransportContext, handler: TransportHandler): Promise<void> {
     return this.#transport.start(context, {
+      onProgress: (from) => handler.onProgress?.(from),
+      onPeerGone: (id) => handler.onPeerGone?.(id),
       onMessage: (message) => {
         if (this.areReachable) handler.onMessage(message);
       },
