@@ -20,7 +20,7 @@ export const QUORATE_WORKERS = 2;
 const BULLMQ_WORKERS = 8;
 
 /** Numbers of jobs that warm up each new cluster, and of its measurements. */
-const SINGLE_JOBS = { warmUp: 1000, turns: 3 };
+const SINGLE_JOBS = { warmUp: 2000, turns: 3 };
 
 const MEMBERS = [1, 3, 5];
 const VALUE_BYTES = [16, 1024, 16 * 1024, 1024 * 1024];
@@ -77,7 +77,7 @@ export async function measureSingleJobs(run: Run, clusters: Clusters): Promise<v
   const job = { operation: "enqueue", concurrency: 1, connections: QUORATE_WORKERS } as const;
   for (let number = 1; number <= run.plan.rounds; number += 1) {
     const systems = await queues(clusters);
-    for (const system of systems) await run.warmUp(system, job, SINGLE_JOBS.warmUp);
+    await Promise.all(systems.map((system) => run.warmUp(system, job, SINGLE_JOBS.warmUp)));
     run.progress.step(`cluster ${number}`);
     await run.inTurns(systems, SINGLE_JOBS.turns, async (system) => {
       const latency = Histogram.of((await run.measure(system, { ...job, warmUpMs: 0 })).latency);
