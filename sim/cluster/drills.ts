@@ -2,7 +2,7 @@
  * Drills at the end of the liveness phase. Each one gives a single node of a healthy cluster a fault that the others must not
  * notice for long. Among random faults, such a mistake stays hidden: the next fault or the next write repairs it.
  *
- * - A follower fails for a while. The leader stays (L4), and the follower catches up although no client writes (L3).
+ * - A follower fails for a while, and may be told that its leader is gone. The leader stays (L4), and the follower catches up although no client writes (L3).
  * - The links of the leader lose large messages, or one kind of message, for good. The others go on without it (L2).
  */
 
@@ -85,6 +85,7 @@ async function failFollower(drill: Drill): Promise<void> {
 
   if (fault === undefined) simulation.crash(follower);
   else apply(drill, fault, follower);
+  if (simulation.schedule.reportsCrashes === true) network.reportGone(leader, [follower]);
   // Without writes, the follower could win an election. After many, it needs a snapshot.
   workload.burst(leader, rng.pick([0, 1, 3, 30]));
   await scheduler.run(scheduler.nowUs + 1000 * FOLLOWER_FAILS_FOR * options.electionTimeoutMs);

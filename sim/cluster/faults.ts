@@ -11,6 +11,7 @@ import {
   limitSize,
   oneWay,
   partition,
+  reportGone,
   ring,
   swizzle,
 } from "./network-faults.ts";
@@ -151,6 +152,8 @@ function applyToNode(
     case "clog-clients":
       world.clients.clog(slot, scheduler.nowUs + action.forMs * 1000);
       return { nodes };
+    case "report-gone":
+      return reportGone(world, slot, action.count);
     case "max-size":
       return limitSize(world, slot, action.maxBytes);
     case "bridge":

@@ -74,6 +74,15 @@ export function isolate(
   };
 }
 
+export function reportGone(world: FaultWorld, slot: number, count: number): Effect | undefined {
+  const witnesses = others(world, slot)
+    .map((_, nth) => (slot + 1 + nth) % world.processes.length)
+    .slice(0, count);
+  if (witnesses.length === 0 || world.network.at(slot) === undefined) return undefined;
+  world.network.reportGone(slot, witnesses);
+  return { nodes: [slot, ...witnesses] };
+}
+
 export function limitSize(world: FaultWorld, slot: number, maxBytes: number): Effect {
   const { network } = world;
   const links = others(world, slot).flatMap((other) => [

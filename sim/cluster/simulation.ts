@@ -160,6 +160,12 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
     this.#crashOnIo.cancel(slot);
     // The node may have committed entries in this step that the checks have not seen yet.
     this.#look(process);
+    if (this.schedule.reportsCrashes === true) {
+      const witnesses = this.processes
+        .map((other) => other.slot)
+        .filter((other) => other !== slot && !this.network.link(slot, other).isCut);
+      this.network.reportGone(slot, witnesses);
+    }
     const lost = process.crash();
     this.clients.crash(slot);
     this.operator.onCrash(slot);

@@ -26,7 +26,8 @@ const USAGE = `usage: npm run explore -- [options]
   --change OLD-NEW begin with a change of the voters: 123-124 replaces n3 by n4
   --cancels N      cancellations of that change (0)
   --pre-vote       with PreVote, so that an election takes another round
-  --check-quorum   with CheckQuorum, so that leaders refuse candidates
+  --check-quorum   with CheckQuorum, so that leaders refuse candidates. With both
+                   options, a follower may be told at any time that its leader is gone
   --eager          leave out moves that only delay others, such as the flow control
                    of leaders: far fewer states, but not with --check-quorum
   --max-states N   stop after this many states (5000000)

@@ -150,6 +150,7 @@ function movesOf({ state, writes, isLeader, lostDisk }: Server): readonly Possib
     moves.push({ move, cost: amountOf(cost) });
   };
   add({ type: "timer" }, isLeader ? { heartbeats: 1 } : { timeouts: 1 });
+  if (!isLeader && state.leader !== undefined) add({ type: "peerGone", from: state.leader });
   if (isLeader) add({ type: "propose" }, { proposals: 1 });
   if (isLeader && state.configurations.at(-1)?.configuration.change !== undefined)
     add({ type: "cancelChange" }, { cancels: 1 });

@@ -34,6 +34,8 @@ const NO_TIME = Number.MIN_VALUE;
 export type Move =
   /** The election timer of a follower or candidate expires, or the heartbeat and the quorum check of a leader are due. */
   | { readonly type: "timer" }
+  /** A follower is told that its leader is gone, whether that is true or not. */
+  | { readonly type: "peerGone"; readonly from: NodeId }
   | { readonly type: "propose" }
   | { readonly type: "transfer"; readonly target: NodeId }
   /** The leader is asked for other members, or to cancel that. */
@@ -50,6 +52,11 @@ export type Move =
   | { readonly type: "snapshot-sent"; readonly peer: NodeId; readonly delivered: boolean };
 
 export type ServerOptions = Pick<RaftOptions, "preVote" | "checkQuorum">;
+
+/** Whether followers with these options hurry if their leader is gone. */
+export function canHurry({ preVote, checkQuorum }: ServerOptions): boolean {
+  return preVote && checkQuorum;
+}
 
 export class Server {
   readonly id: NodeId;
@@ -131,12 +138,12 @@ export function afterMove(
 
 /**
  * Removes what makes no difference to a server that does not lead, so that fewer states differ. It needs to know its leader
- * only for reads, and to check that a term has one leader, which is S1 here. It finds its entries on the disk, as after a
+ * only for reads, to hurry, and to check that a term has one leader, which is S1 here. It finds its entries on the disk, as after a
  * restart.
  */
 function simplify(state: RaftState): void {
   if (state.role === "leader") return;
-  state.leader = undefined;
+  if (!canHurry(state.options)) state.leader = undefined;
   dropFromTail(state.log, state.log.durableIndex);
 }
 
@@ -178,6 +185,7 @@ class Turn {
         return this.#step({ type: "propose", commands: [COMMAND] });
       case "changeMembers":
         return this.#step({ ...move, repeated: false });
+      case "peerGone":
       case "transfer":
       case "cancelChange":
       case "message":

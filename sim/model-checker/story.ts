@@ -44,6 +44,8 @@ function moveText({ id, isLeader, writes }: Server, move: Move): string {
   switch (move.type) {
     case "timer":
       return isLeader ? `the heartbeat of ${id} is due` : `the election timer of ${id} expires`;
+    case "peerGone":
+      return `${id} is told that ${move.from} is gone`;
     case "propose":
       return `a client sends a write to ${id}`;
     case "transfer":

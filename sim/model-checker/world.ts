@@ -17,6 +17,7 @@ import type { Effect, Sequence, Site } from "./sites.ts";
 import { Violation } from "./violation.ts";
 import { checkMove, checkPair, checkStillDurable, losesEntries } from "./world-properties.ts";
 import type { Past } from "./world-properties.ts";
+import { canHurry } from "./server.ts";
 import type { Move } from "./server.ts";
 
 /** One move of one server. */
@@ -60,7 +61,8 @@ export class Worlds {
   constructor(setup: Setup) {
     const beginning = beginningOf(setup);
     const ids = beginning.servers.map(({ id }) => id);
-    const namings = symmetriesOf(beginning);
+    // Servers that hurry compare their names.
+    const namings = canHurry(setup.options) ? [new Map()] : symmetriesOf(beginning);
     const left = amountOf(setup.budget);
     const isEager = setup.isEager === true;
     this.#members = new Members(ids, namings, isEager);

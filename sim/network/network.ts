@@ -55,11 +55,12 @@ export class SimNetwork {
   readonly #links: readonly (readonly PeerLink[])[];
   readonly #rngs: readonly (readonly Rng[])[];
   /**
-   * Generators of their own for the message that a full link loses, and for the time to connect, so that these draws do
-   * not change others.
+   * Generators of their own for the message that a full link loses, for the time to connect, and for reports of peers that
+   * are gone, so that these draws do not change others.
    */
   readonly #overflowRng: Rng;
   readonly #connectRng: Rng;
+  readonly #goneRng: Rng;
   readonly #usual: NetworkModel;
   readonly #running: (SimTransport | undefined)[];
   #packets = 0;
@@ -80,6 +81,7 @@ export class SimNetwork {
     const all = Array.from({ length: nodes }, (_, node) => node);
     this.#overflowRng = new Rng(seed, "overflow");
     this.#connectRng = new Rng(seed, "connect");
+    this.#goneRng = new Rng(seed, "gone");
     this.#links = all.map(() => all.map(() => new Link()));
     this.#rngs = all.map((from) => all.map((to) => new Rng(seed, `link ${from} ${to}`)));
     this.#running = all.map(() => undefined);
@@ -162,6 +164,22 @@ export class SimNetwork {
   detach(transport: SimTransport): void {
     const { slot } = transport.actor;
     if (this.#running[slot] === transport) this.#running[slot] = undefined;
+  }
+
+  /**
+   * Tells the processes on the nodes `witnesses` that the member on `node` is gone, after the time for a refused connection. The
+   * report does not wait for messages in flight.
+   */
+  reportGone(node: number, witnesses: readonly number[]): void {
+    const id = this.at(node)?.nodeId;
+    if (id === undefined) return;
+    const { minDelayUs, maxDelayUs } = this.#usual;
+    for (const witness of witnesses.flatMap((each) => this.at(each) ?? [])) {
+      const delayUs = 3 * this.#goneRng.between(minDelayUs, Math.max(minDelayUs, maxDelayUs));
+      this.scheduler.after(delayUs, KIND.admit, witness.actor, () => {
+        if (this.at(witness.actor.slot) === witness) witness.handler.onPeerGone?.(id);
+      });
+    }
   }
 
   /** Sends a message. */
@@ -391,6 +409,10 @@ export class SimTransport implements Transport {
 
   get name(): string {
     return this.#state().context.name;
+  }
+
+  get nodeId(): NodeId {
+    return this.#state().context.nodeId;
   }
 
   /** Whether a message to this store or name is for this process, and not for another store of the same name. */

@@ -40,6 +40,8 @@ export function faultText(action: Action, nodes: readonly number[]): string {
       return `client ${action.client + 1} is paused for ${action.forMs} ms`;
     case "max-size":
       return `messages of more than ${action.maxBytes} bytes to and from ${first} are lost`;
+    case "report-gone":
+      return `${first} is wrongly reported as gone to ${listText(nodes.slice(1).map(idOf))}`;
     case "bridge":
       return `the nodes are split into two halves, and only ${first} reaches both`;
     case "ring":

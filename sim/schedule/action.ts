@@ -142,6 +142,8 @@ export type Action =
       readonly messages: readonly MessageType[];
       readonly forMs: number;
     }
+  /** Tells the `count` nodes after the target that it is gone, although it runs. */
+  | { readonly type: "report-gone"; readonly target: Target; readonly count: number }
   /** Resets a directed link: all its messages in flight are lost. */
   | { readonly type: "reset"; readonly from: Target; readonly to: Target }
   | { readonly type: "disk-stall"; readonly target: Target; readonly forMs: number }

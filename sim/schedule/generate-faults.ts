@@ -7,7 +7,7 @@ import type { FaultContext } from "./patterns.ts";
 import { drawLonePattern } from "./lone-patterns.ts";
 import { drawMemberChanges, withStaleConfiguration } from "./generate-members.ts";
 import { drawReplacements } from "./generate-replacements.ts";
-import { LONGER_THAN_TIMEOUTS, PATTERNS } from "./patterns.ts";
+import { LONGER_THAN_TIMEOUTS, PATTERNS, repeat } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
 import { TRIGGER_EVENTS } from "./schedule.ts";
 import { DAMAGED_RECORDS } from "./action.ts";
@@ -84,7 +84,7 @@ const FAMILIES_OF_PROFILE: Readonly<Record<FaultProfile, readonly Family[]>> = {
 
 type Draft = Omit<Fault, "id">;
 /** Faults that the families can draw at any time. */
-type MixedType = Exclude<ActionType, ReplacementType | MemberActionType>;
+type MixedType = Exclude<ActionType, ReplacementType | MemberActionType | "report-gone">;
 
 /**
  * Draws all faults. `rngOf` returns a generator for each concern, so that an additional draw in one family does not
@@ -135,7 +135,23 @@ function drawMixture(rngOf: (concern: string) => Rng, context: FaultContext): re
   if (families.includes("disk")) drafts.push(...drawDamages(rngOf("damage"), context));
   if (families.includes("process") && rngOf("power failure").chance(POWER_FAILURE_PPM))
     drafts.push(powerFailure(context));
+  if (families.includes("network"))
+    drafts.push(...drawWrongReports(rngOf("wrong reports"), context));
   return drafts;
+}
+
+/** Reports a running leader as gone to some or all nodes, in half of the mixtures. Often it is cut off at that moment. */
+function drawWrongReports(rng: Rng, { durationMs, nodes, raft }: FaultContext): readonly Draft[] {
+  if (nodes < 2 || rng.chance(500_000)) return [];
+  const forMs = 2 * (raft.electionTimeoutMs ?? 500);
+  return repeat(rng, durationMs, rng.pick([1500, 4000]), (atMs) => {
+    const count = rng.pick([1, nodes - 1, nodes - 1]);
+    const direction = rng.pick(["both", "out"] as const);
+    const actions: Action[] = [{ type: "report-gone", target: "leader", count }];
+    if (rng.chance(500_000))
+      actions.push({ type: "isolate", target: "leader", direction, clients: false, forMs });
+    return actions.map((action) => ({ when: { type: "at", atMs }, action }));
+  });
 }
 
 /** All nodes crash just before the faults end. So the liveness phase must succeed with what is on the disks. */

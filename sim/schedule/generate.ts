@@ -113,6 +113,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     network: drawNetwork(rng("network"), profile),
     disk: drawDisk(rng("disk"), profile),
     ...state,
+    ...(profile !== "calm" && rng("reports").chance(700_000) ? { reportsCrashes: true } : {}),
     clients,
     faults,
     ...(profile !== "calm" && allowsLeases({ clocks, faults })

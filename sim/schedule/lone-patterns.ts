@@ -70,7 +70,7 @@ function endingLeases(rng: Rng, { durationMs, raft, nodes }: FaultContext): Draf
   const timeoutMs = raft.electionTimeoutMs ?? 500;
   const drafts: Draft[] = [];
   for (let atMs = 4 * timeoutMs; atMs < durationMs; atMs += 6 * timeoutMs) {
-    const end = rng.pick([cutOff, restartingVoters, successor, lateAnswers]);
+    const end = rng.pick([cutOff, restartingVoters, successor, lateAnswers, reportedGone]);
     const beginMs = atMs + rng.below(timeoutMs);
     drafts.push(...slowLeader(beginMs, 4 * timeoutMs, nodes));
     drafts.push(...end(rng, beginMs, timeoutMs, nodes));
@@ -92,6 +92,23 @@ function cutOff(_: Rng, atMs: number, timeoutMs: number): Drafts {
   const forMs = 3 * timeoutMs;
   return [
     at(atMs, { type: "isolate", target: "leader", direction: "both", clients: false, forMs }),
+  ];
+}
+
+/**
+ * The leader is cut off, and the others are told that it is gone, as if a proxy refused their connections. In half of the cases, a
+ * minority has lost it earlier: its promises have ended, so it votes for a follower that campaigns in spite of its own promise.
+ */
+function reportedGone(rng: Rng, atMs: number, timeoutMs: number, nodes: number): Drafts {
+  const earlier = rng.pick([0, Math.floor((nodes - 1) / 2)]);
+  const goneMs = atMs + Math.floor(1.2 * timeoutMs);
+  const forMs = 2 * timeoutMs;
+  return [
+    ...Array.from({ length: earlier }, (_, nth) =>
+      at(atMs, { type: "cut", from: "leader", to: `after-leader-${nodes - 2 - nth}`, forMs }),
+    ),
+    at(goneMs, { type: "isolate", target: "leader", direction: "both", clients: false, forMs }),
+    at(goneMs, { type: "report-gone", target: "leader", count: nodes - 1 }),
   ];
 }
 

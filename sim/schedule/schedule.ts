@@ -42,6 +42,8 @@ export interface Schedule {
   readonly disk: DiskModel;
   /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
   readonly stateOnDisk?: StateModel | undefined;
+  /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
+  readonly reportsCrashes?: boolean | undefined;
   /** The clocks, one per node. */
   readonly clocks: readonly ClockModel[];
   readonly clients: readonly ClientPlan[];

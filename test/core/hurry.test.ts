@@ -223,15 +223,15 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
   );
 });
 
+const promises = (a: Server): boolean[] => [
+  ...new Set(a.sentOf("Heartbeat").map(({ promise }) => promise)),
+];
+
+/** Advances the time by one heartbeat interval. b answers the last heartbeat. */
+const beat = (a: Server): Server =>
+  a.advance(HEARTBEAT_MS).receive(from("b", 1).heartbeatResponse(a.state.leadership?.round));
+
 describe("rule 112: a lease rests only on promises", () => {
-  const promises = (a: Server): boolean[] => [
-    ...new Set(a.sentOf("Heartbeat").map(({ promise }) => promise)),
-  ];
-
-  /** Advances the time by one heartbeat interval. b answers the last heartbeat. */
-  const beat = (a: Server): Server =>
-    a.advance(HEARTBEAT_MS).receive(from("b", 1).heartbeatResponse(a.state.leadership?.round));
-
   test("a leader without lease reads asks for no promises and has no lease", () => {
     const a = beat(leaderInAgreement().read(0).receive(from("b", 1).readIndex(1)));
     expect(promises(a)).toEqual([false]);

@@ -102,6 +102,17 @@ test("rule 73: a lost disk leads to a second leader or loses a committed entry o
   }
 });
 
+test("rule 109: the news that a leader is gone violates no property, unless a follower then forgets its vote", async () => {
+  const setup = { ...setupOf(2, { timeouts: 3 }), options: { preVote: true, checkQuorum: true } };
+  const find = "  state.stickyUntil = state.promisedUntil;";
+  const changed = await copyWith("gone", [
+    { file: "src/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
+  ]);
+  const { found } = changed.explore(setup);
+  expect(found && changed.storyOf(setup, found)).toMatch(/n\d is told that n\d is gone\n +Then S0/);
+  expect(explore(setup)).toMatchObject({ isWhole: true, found: undefined });
+});
+
 test("two explorations with the same bounds give the same result", () => {
   const setup = setupOf(3, { timeouts: 1, proposals: 1, slowWrites: 1 });
   expect(explore(setup)).toEqual(explore(setup));

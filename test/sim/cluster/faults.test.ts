@@ -40,6 +40,7 @@ const ACTIONS: { readonly [Type in ActionType]: Extract<Action, { type: Type }> 
   "one-way": { type: "one-way", side: 3, forMs: 1000 },
   cut: { type: "cut", from: "leader", to: "after-leader-1", forMs: 1000 },
   "max-size": { type: "max-size", target: "leader", maxBytes: 64, forMs: 1000 },
+  "report-gone": { type: "report-gone", target: "leader", count: 4 },
   bridge: { type: "bridge", target: 2, forMs: 1000 },
   echo: { type: "echo", target: "leader", afterMs: 300, forMs: 1000 },
   ring: { type: "ring", forMs: 1000 },
@@ -132,6 +133,36 @@ describe("faults", () => {
       expect(violation).toBeUndefined();
       expect(counts.faults).toEqual({ [action.type]: 1 });
       expect(faultText(action, [0, 1])).not.toMatch(/undefined|NaN|object/);
+    },
+  );
+});
+
+/** Returns the time from the crash of a leader until another one commits an entry, in election timeouts. */
+async function failover(seed: number, nodes: number, reportsCrashes: boolean): Promise<number> {
+  const calm = generate(seed, { profile: "calm", nodes, durationMs: 3000 });
+  const events = await eventsOf({
+    ...calm,
+    raft: { ...calm.raft, electionTimeoutMs: 500 },
+    operations: calm.operations.filter(({ type }) => type === "put"),
+    faults: [at(1500, { type: "crash", target: "leader", downMs: 3000 })],
+    liveness: false,
+    reportsCrashes,
+  });
+  const term = Math.max(...events.map((each) => (each.type === "commit" ? each.term : 0)));
+  const commit = events.find((each) => each.type === "commit" && each.term === term);
+  return ((commit?.timeUs ?? Infinity) / 1000 - 1500) / 500;
+}
+
+describe("reported crashes", () => {
+  test.each([3, 5])(
+    "rule 108: %i nodes replace a leader that is reported gone much sooner",
+    async (nodes) => {
+      for (const seed of [1, 2, 3]) {
+        const timeouts = await failover(seed, nodes, true);
+        expect(timeouts, `seed ${seed}`).toBeGreaterThan(0);
+        expect(timeouts, `seed ${seed}`).toBeLessThan(0.3);
+      }
+      expect(await failover(1, nodes, false)).toBeGreaterThan(0.8);
     },
   );
 });
