@@ -215,11 +215,13 @@ class Registration {
   async #receive(): Promise<void> {
     const { signal } = this.#over;
     const { calls } = this.#lease;
+    // The member has applied the registration, and an answer can be overtaken on its way anyway. So a round of heartbeats proves nothing.
+    const options = { signal, consistency: "local" } as const;
     let [last, aborts] = [0, 0];
     while (!signal.aborted && this.#lease.mayHold()) {
       try {
         const query = { type: "worker", ...this.#id, after: last, aborts } as const;
-        const { answer } = await calls.wait(query, { signal }, calls.timeline);
+        const { answer } = await calls.wait(query, options, calls.timeline);
         if (answer.jobs === undefined)
           return this.#lost.end(
             new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
