@@ -165,8 +165,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     const refusal = this.#refusal(request, signal);
     if (refusal !== undefined) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {
-      const succeed = (index: LogIndex, value: unknown): void => resolve(accept(index, value));
-      const operation = new Operation(request, this.#clock.now(), timeoutMs, succeed, reject);
+      const now = this.#clock.now();
+      const operation = new Operation(request, now, timeoutMs, accept, resolve, reject);
       if (signal !== undefined)
         operation.watch(signal, () =>
           this.#fail(operation, "RAFT_ABORTED", "the call was aborted", signal.reason),

@@ -141,7 +141,8 @@ export class Operation {
   waitingId: number | undefined = undefined;
   /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
   waitingFor: string | undefined = undefined;
-  readonly #resolve: (index: LogIndex, value: unknown) => void;
+  readonly #accept: (index: LogIndex, value: unknown) => unknown;
+  readonly #resolve: (result: never) => void;
   readonly #reject: (error: RaftError) => void;
   #onSettled: (() => void) | undefined = undefined;
   #inFlight = false;
@@ -149,14 +150,15 @@ export class Operation {
   #settled = false;
 
   /**
-   * `resolve` throws if the value is not a valid answer to the request. The operation then stays unsettled, so that it
+   * `accept` throws if the value is not a valid answer to the request. The operation then stays unsettled, so that it
    * can be tried again.
    */
   constructor(
     request: OperationRequest,
     startedAt: number,
     timeoutMs: number,
-    resolve: (index: LogIndex, value: unknown) => void,
+    accept: (index: LogIndex, value: unknown) => unknown,
+    resolve: (result: never) => void,
     reject: (error: RaftError) => void,
   ) {
     this.request = request;
@@ -164,6 +166,7 @@ export class Operation {
     this.startedAt = startedAt;
     // Rounded for the error message: there is a fraction if a part of the time has passed before this call.
     this.timeoutMs = Math.ceil(timeoutMs);
+    this.#accept = accept;
     this.#resolve = resolve;
     this.#reject = reject;
   }
@@ -231,10 +234,8 @@ export class Operation {
   /** Resolves the call. Throws if `value` is not a valid answer. */
   succeed(index: LogIndex, value: unknown): void {
     if (this.#settled) return;
-    this.#resolve(
-      index,
-      this.pack === undefined ? value : this.pack.resultAt(value, this.#position),
-    );
+    const own = this.pack === undefined ? value : this.pack.resultAt(value, this.#position);
+    this.#resolve(this.#accept(index, own) as never);
     this.#settle();
   }
 

@@ -34,7 +34,7 @@ test("a linked queue keeps its items in the same order as a Set", () => {
 });
 
 function createOperation(): Operation {
-  return new Operation({ type: "status" }, 0, 1000, ignore, ignore);
+  return new Operation({ type: "status" }, 0, 1000, ignore, ignore, ignore);
 }
 
 function ignore(): void {}

@@ -12,7 +12,13 @@ import type { Answered, Applied } from "../../interfaces/results.ts";
 import { format } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
-import { encodeCommand, encodeJobPack, encodePack, isPlain } from "../protocol/commands.ts";
+import {
+  encodeCommand,
+  encodeJobPack,
+  encodePack,
+  encodePlainPut,
+  isPlain,
+} from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { fullQueueText } from "../protocol/job-operations.ts";
 import type { JobTarget } from "../protocol/job-operations.ts";
@@ -20,6 +26,7 @@ import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
+import type { StoredValue } from "../protocol/values.ts";
 import { pause, Scope } from "../../util/scope.ts";
 import { loopOf } from "./event-loop.ts";
 
@@ -117,6 +124,20 @@ function propose<Result>(
   const send = (): Promise<Applied<Result>> =>
     calls.propose(bytes, accept, options, rules, conditions);
   return send();
+}
+
+/**
+ * Returns a function that sends a plain put without options. That is the most frequent call, and it needs little of `propose`: every
+ * member knows the command, and its result is always "ok". The function throws `RAFT_INVALID_COMMAND`.
+ */
+export function plainPuts(calls: Calls) {
+  const loop = loopOf(calls.settings.clock);
+  const accept = (index: LogIndex, value: unknown) =>
+    (value as KvResult).status === "ok"
+      ? loop.admit({ index, status: "ok", previous: undefined } as const)
+      : Promise.reject(refusalError("invalid-command"));
+  return (key: string, value: StoredValue) =>
+    calls.propose(encodePlainPut(key, value), accept, undefined, undefined, { packer: PUTS, key });
 }
 
 const PUTS: Packer = {

@@ -21,7 +21,7 @@ import type { KvValue, Plain } from "../protocol/values.ts";
 import type { Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
-import { storeCalls } from "./calls.ts";
+import { plainPuts, storeCalls } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
@@ -39,6 +39,7 @@ import {
   incrementRules,
   putRules,
   readKey,
+  stored,
   storedOperation,
   transactionCommand,
   transactionFrom,
@@ -107,6 +108,7 @@ const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn
 export class KvClient implements AsyncDisposable {
   readonly #calls: Calls;
   readonly #store: StoreCalls;
+  readonly #putPlain: ReturnType<typeof plainPuts>;
   readonly #client: RaftClient;
   readonly #leases: ClientLeases;
   readonly #ids: JobIds;
@@ -129,6 +131,7 @@ export class KvClient implements AsyncDisposable {
       throwIfInvalid(["use KvClient.connect(...) instead of new KvClient(...)"]);
     this.#calls = calls;
     this.#store = leases.calls;
+    this.#putPlain = plainPuts(calls);
     this.#ids = new JobIds(calls.settings);
     this.#client = new RaftClient(calls);
     this.#leases = leases;
@@ -161,10 +164,8 @@ export class KvClient implements AsyncDisposable {
     value: Value,
     options?: PutOptions,
   ): Promise<KvWrite> {
-    const put = { type: "put", key, value } as const;
-    // Most calls have no options, and merging objects takes longer than the rest of this method.
-    const operation = options === undefined ? put : { ...put, ...changeFrom(options) };
-    return this.#write(operation, options, putRules);
+    if (options === undefined) return orReject(() => this.#putPlain(key, stored(value)));
+    return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
   }
 
   /** Deletes a key. The `status` is `"ok"` even if the key did not exist. */

@@ -17,7 +17,7 @@
  * contains an invalid command anyway, every member returns the result `invalid-command`.
  */
 
-import { rejection } from "../../errors.ts";
+import { messageOf, rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
 import { ByteReader, ByteWriter, readUint16 } from "../../codec/bytes.ts";
 import { integer, optional } from "../../util/check-options.ts";
@@ -123,7 +123,7 @@ const commandRule = commandIn(commands);
 /** Encodes a command. Throws `RAFT_INVALID_COMMAND` if it is invalid. */
 export function encodeCommand(given: KvCommand): Uint8Array {
   const [problem] = commandRule("the command", given);
-  if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
+  if (problem !== undefined) throw invalidCommand(problem);
   if (given.type === "pack") return encodePack(given.puts.map(encodePut));
   if (given.type === "job-pack")
     return encodeJobPack(given.jobs.map((job) => job && encodeCommand(job)));
@@ -160,6 +160,18 @@ export function decodeCommand(payload: Uint8Array, version: number): KvCommand |
 /** Returns whether a put has no options. Only such a put can be a part of a pack. */
 export function isPlain({ previous, ttlMs, lease }: KvCommand<"put">): boolean {
   return previous !== true && ttlMs === undefined && lease === undefined;
+}
+
+/** Does the same as `encodeCommand` for a plain put, in less time. */
+export function encodePlainPut(key: string, value: StoredValue): Uint8Array {
+  const put = { type: "put", key, value } as const;
+  try {
+    keyFrom(key);
+    valueFrom(value);
+  } catch (error) {
+    throw invalidCommand(messageOf(error));
+  }
+  return encodePut(put);
 }
 
 /** Joins encoded plain puts. */
@@ -238,6 +250,10 @@ export function versionIn(table: Declarations, given: KvCommand): number {
   let { since = 1 } = declarationOf(table, given);
   for (const operation of operationsIn(given)) since = Math.max(since, versionIn(table, operation));
   return since;
+}
+
+function invalidCommand(problem: string): Error {
+  return rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
 }
 
 function kindOf(given: KvCommand): number {
