@@ -9,6 +9,7 @@
 import type { RaftState } from "../../src/core/state.ts";
 import type { PeerLink } from "../network/network.ts";
 import { configurationIn, isQuorum } from "../safety/ghost.ts";
+import { SMALL_BYTES } from "../schedule/action.ts";
 import { Rng } from "../util/random.ts";
 import type { Simulation } from "./simulation.ts";
 
@@ -17,9 +18,6 @@ const COMMIT_WITHIN = 80;
 
 /** Duration of the fault of a follower, in minimum election timeouts. Its election timer expires several times. */
 const FOLLOWER_FAILS_FOR = 5;
-
-/** Heartbeats, votes and appends without a command are shorter than this. */
-const MAX_BYTES = 64;
 
 /** A fault of the links between one node and the others. `SimNetwork.heal` ends it. */
 interface LinkFault {
@@ -31,7 +29,7 @@ interface LinkFault {
 const cut = (link: PeerLink): void => link.cut();
 
 const OF_LEADERS: readonly LinkFault[] = [
-  { text: "cannot send large messages", out: (link) => link.limitSize(MAX_BYTES) },
+  { text: "cannot send large messages", out: (link) => link.limitSize(SMALL_BYTES) },
   { text: "cannot send appends", out: (link) => link.filter(["AppendEntries"]) },
   { text: "gets no acknowledgements", in: (link) => link.filter(["AppendEntriesResponse"]) },
 ];
@@ -40,7 +38,7 @@ const OF_FOLLOWERS: readonly LinkFault[] = [
   { text: "was cut off", out: cut, in: cut },
   { text: "received nothing", in: cut },
   { text: "could send nothing", out: cut },
-  { text: "received no large messages", in: (link) => link.limitSize(MAX_BYTES) },
+  { text: "received no large messages", in: (link) => link.limitSize(SMALL_BYTES) },
   { text: "received no heartbeats", in: (link) => link.filter(["Heartbeat"]) },
   { text: "could not acknowledge", out: (link) => link.filter(["AppendEntriesResponse"]) },
 ];

@@ -273,3 +273,6 @@ export type ReplacementType =
 /** Requests of an operator who changes the members. */
 export type MemberActionType =
   "change-members" | "remove-member" | "replace-member" | "rebuild-member" | "cancel-change";
+
+/** A limit on the size of messages that passes heartbeats, votes and a no-op entry, but no command. */
+export const SMALL_BYTES = 112;

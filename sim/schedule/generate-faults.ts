@@ -10,7 +10,7 @@ import { drawReplacements } from "./generate-replacements.ts";
 import { LONGER_THAN_TIMEOUTS, PATTERNS, repeat } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
 import { TRIGGER_EVENTS } from "./schedule.ts";
-import { DAMAGED_RECORDS } from "./action.ts";
+import { DAMAGED_RECORDS, SMALL_BYTES } from "./action.ts";
 import type { Fault, FaultProfile, When } from "./schedule.ts";
 import type {
   Action,
@@ -361,7 +361,7 @@ function drawNetworkAction(
     case "echo":
       return { type, target, afterMs: rng.pick([50, timeoutMs, 3 * timeoutMs]), forMs };
     case "max-size":
-      return { type, target, maxBytes: rng.pick([64, 200, 1400]), forMs: 3 * forMs };
+      return { type, target, maxBytes: rng.pick([SMALL_BYTES, 200, 1400]), forMs: 3 * forMs };
     case "filter":
       return { type, from, messages: [rng.pick(FILTERED)], forMs };
     case "reset":
