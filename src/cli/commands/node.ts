@@ -336,7 +336,8 @@ class SeparableTransport implements Transport {
   }
 
   start(context: TransportContext, handler: TransportHandler): Promise<void> {
-    return this.#transport.start(context, {
+    // The compiler then also asks for the optional callbacks.
+    const all: Required<TransportHandler> = {
       onProgress: (from) => handler.onProgress?.(from),
       onPeerGone: (id) => handler.onPeerGone?.(id),
       onMessage: (message) => {
@@ -346,7 +347,8 @@ class SeparableTransport implements Transport {
       admitPeer: (peer) => handler.admitPeer(peer),
       onRefused: (peer, refusal) => handler.onRefused(peer, refusal),
       onClient: (connection) => handler.onClient(connection),
-    });
+    };
+    return this.#transport.start(context, all);
   }
 
   send(message: PeerMessage): void {
