@@ -307,6 +307,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_TOO_LARGE: "give up",
   RAFT_NO_SPACE: "give up",
   RAFT_QUERY_FAILED: "give up",
+  RAFT_FORBIDDEN: "give up",
   RAFT_OVERLOADED: "wait",
   RAFT_REPLACED: "wait",
   RAFT_ABORTED: "wait",
