@@ -39,6 +39,7 @@ export { MemoryNetwork, MemoryTransport } from "./transport/memory.ts";
 export type { DeliveryPolicy, MemoryNetworkOptions } from "./transport/memory.ts";
 export type { MemoryClientLink } from "./transport/memory.ts";
 export type {
+  Caller,
   ClientLink,
   Connection,
   ConnectionHandler,

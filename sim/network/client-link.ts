@@ -214,6 +214,7 @@ class Pipe {
 /** One end of a connection. */
 class PipeEnd implements Connection {
   readonly remote: string;
+  readonly caller: Connection["caller"];
   other: PipeEnd | undefined;
   isClosed = false;
   bufferedBytes = 0;
@@ -229,6 +230,7 @@ class PipeEnd implements Connection {
     this.#pipe = pipe;
     this.#actor = actor;
     this.remote = remote;
+    this.caller = { name: this.remote, role: "member" };
     this.#delayUs = delayUs;
   }
 

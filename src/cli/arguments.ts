@@ -5,7 +5,7 @@ import { createSecureContext } from "node:tls";
 import { Option } from "commander";
 import type { Command } from "commander";
 import { messageOf, RaftError } from "../errors.ts";
-import type { TlsOptions } from "../transport/tcp.ts";
+import type { Credentials, TlsOptions } from "../transport/tcp.ts";
 import { addressFrom } from "../util/address.ts";
 import { UsageError } from "./failures.ts";
 
@@ -32,7 +32,7 @@ export type ClientFlags = ConnectionFlags & { readonly timeout?: number; readonl
 export interface ClientSettings {
   readonly endpoints: readonly string[];
   readonly timeoutMs: number;
-  readonly tls: TlsOptions | undefined;
+  readonly credentials: Credentials;
 }
 
 /** An option whose value is converted to `Value`. */
@@ -144,7 +144,7 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
   return {
     endpoints: endpoints === undefined ? DEFAULT_ENDPOINTS : itemsOf(endpoints),
     timeoutMs: timeout,
-    tls: tlsFrom(flags),
+    credentials: { tls: tlsFrom(flags) },
   };
 }
 

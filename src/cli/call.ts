@@ -37,8 +37,8 @@ export async function call<Client extends { close(): Promise<void> }>(
   work: (client: Client) => Promise<Answer | undefined>,
   explain: Explain = explainUnknownWrite,
 ): Promise<void> {
-  const { tls, ...options } = clientSettings(flags);
-  const client = connect({ ...options, link: new TcpClientLink({ tls }) });
+  const { credentials, ...options } = clientSettings(flags);
+  const client = connect({ ...options, link: new TcpClientLink(credentials) });
   let answer: Answer | undefined;
   try {
     answer = await work(client);

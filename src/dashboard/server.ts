@@ -14,7 +14,7 @@ import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../index.ts";
 import { KvClient } from "../kv/index.ts";
 import { TcpClientLink } from "../transport/tcp.ts";
-import type { TlsOptions } from "../transport/tcp.ts";
+import type { Credentials } from "../transport/tcp.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../util/ports.ts";
 import { Collector } from "./collector.ts";
 import { answerGet, answerPost } from "./requests.ts";
@@ -24,8 +24,8 @@ import type { Playground } from "./state.ts";
 export interface DashboardOptions {
   /** Addresses of members. */
   readonly endpoints: readonly string[];
-  /** For a cluster with TLS. */
-  readonly tls?: TlsOptions | undefined;
+  /** For a cluster with a secret or with certificates. */
+  readonly credentials?: Credentials;
   /** Whether the page may change keys and jobs. */
   readonly allowsChanges: boolean;
   /** The port of the page, or 0 for a free one. */
@@ -92,8 +92,8 @@ export class Dashboard {
   }
 
   private constructor(server: Server, options: DashboardOptions) {
-    const { allowsChanges, endpoints, playground, tls } = options;
-    const link = (): TcpClientLink => new TcpClientLink({ tls });
+    const { allowsChanges, endpoints, playground, credentials } = options;
+    const link = (): TcpClientLink => new TcpClientLink(credentials);
     this.#server = server;
     const client = KvClient.connect({ endpoints, link: link(), timeoutMs: TIMEOUT_MS });
     this.#collector = new Collector({ ...options, client, link, clock: systemClock });

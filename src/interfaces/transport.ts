@@ -122,10 +122,19 @@ export interface Peer {
   readonly addresses: readonly string[];
 }
 
+/** The other side of a connection, according to its certificate or its key. */
+export interface Caller {
+  readonly name: string;
+  /** A member speaks Raft, an operator also changes the members and takes backups, and an application only uses the store. */
+  readonly role: "member" | "operator" | "application";
+}
+
 /** One end of a connection between a client and a member. Frames arrive complete and in order. */
 export interface Connection {
   /** Address of the other side, for logs. */
   readonly remote: string;
+  /** The other side. Without authentication, its name is `remote`, and its role is `"member"`, which may do everything. */
+  readonly caller: Caller;
   /** Number of bytes that were sent but have not left yet. If it grows large, a sender can wait for `onDrained`. */
   readonly bufferedBytes: number;
   /** Sends a frame, which must not be changed afterwards. Never throws or blocks, and has no effect after `close`. */

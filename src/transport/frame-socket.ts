@@ -14,7 +14,8 @@ import { formatAddress } from "../util/address.ts";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { type Frame, FrameParser } from "./frame.ts";
-import type { ConnectionHandler } from "../interfaces/transport.ts";
+import { callerIn } from "./tls.ts";
+import type { Caller, ConnectionHandler } from "../interfaces/transport.ts";
 
 /** Idle time after which the operating system checks whether the other side still exists (TCP keep-alive). */
 const KEEP_ALIVE_MS = 30_000;
@@ -43,6 +44,7 @@ export interface FrameSocketLimits {
 
 export class FrameSocket {
   readonly remote: string;
+  readonly caller: Caller;
   readonly #socket: Socket;
   readonly #parser: FrameParser;
   readonly #queue: SendQueue;
@@ -59,6 +61,8 @@ export class FrameSocket {
       host: socket.remoteAddress ?? "unknown",
       port: socket.remotePort ?? 0,
     });
+    const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
+    this.caller = certificate ? callerIn(certificate) : { name: this.remote, role: "member" };
     this.#socket = socket;
     this.#parser = new FrameParser(MAX_HANDSHAKE_BYTES);
     this.#queue = new SendQueue({ maxBytes: 2 * MAX_HANDSHAKE_BYTES, maxFrames: 2 });

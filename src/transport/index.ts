@@ -2,6 +2,7 @@
 
 export { decodeMessage, encodeMessage, WIRE_VERSION } from "./messages.ts";
 export type {
+  Caller,
   ClientLink,
   ClockQuestion,
   ClockReport,

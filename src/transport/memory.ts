@@ -19,6 +19,7 @@ import { connectAborted, LogOnce, nameIn, wrongCluster } from "./peers.ts";
 import { decodeMessage, encodeMessage } from "./messages.ts";
 import { KEEP_ALIVE_MS } from "./tcp-limits.ts";
 import type {
+  Caller,
   ClientLink,
   Connection,
   ConnectionHandler,
@@ -351,6 +352,7 @@ export class MemoryTransport implements Transport {
 class MemoryConnection implements Connection {
   readonly local: string;
   readonly remote: string;
+  readonly caller: Caller;
   readonly other: MemoryConnection;
   bufferedBytes = 0;
   readonly #clock: Clock;
@@ -361,6 +363,7 @@ class MemoryConnection implements Connection {
   constructor(local: string, remote: string, clock: Clock, other?: MemoryConnection) {
     this.local = local;
     this.remote = remote;
+    this.caller = { name: remote, role: "member" };
     this.#clock = clock;
     this.other = other ?? new MemoryConnection(remote, local, clock, this);
   }

@@ -9,7 +9,7 @@ import { abortWith, dial } from "./dial.ts";
 import { greetAs } from "./handshake.ts";
 import { secureContextFrom, tlsRule } from "./tls.ts";
 import type { TlsOptions } from "./tls.ts";
-import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { CLIENT_LIMITS } from "./tcp-limits.ts";
@@ -135,6 +135,10 @@ export class TcpConnection implements Connection {
 
   get remote(): string {
     return this.#socket.remote;
+  }
+
+  get caller(): Caller {
+    return this.#socket.caller;
   }
 
   get bufferedBytes(): number {

@@ -47,6 +47,9 @@ import { Scope } from "../util/scope.ts";
 export { TcpClientLink, type TcpClientLinkOptions } from "./tcp-client.ts";
 export type { TlsOptions };
 
+/** The means by which one side proves who it is. */
+export type Credentials = Pick<TcpTransportOptions, "tls">;
+
 /** Options of a `TcpTransport`. All of them are optional. */
 export interface TcpTransportOptions {
   /**

@@ -3,8 +3,10 @@
  * certificate is that of the member and not a host name, so a member can run on any host.
  */
 
+import type { X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { messageOf, RaftError } from "../errors.ts";
+import type { Caller } from "../interfaces/transport.ts";
 import { group, type Rule } from "../util/check-options.ts";
 
 /** A certificate with its key and its authority, each in PEM format. */
@@ -20,6 +22,11 @@ export interface TlsOptions {
    * not trusted.
    */
   readonly ca: string | Buffer;
+}
+
+/** Returns the name and the role that a certificate states. */
+export function callerIn({ subject }: X509Certificate): Caller {
+  return { name: /^CN=(.*)$/m.exec(subject)?.[1] ?? subject, role: "member" };
 }
 
 /** The error message contains no value, because it could be a private key. */

@@ -243,11 +243,11 @@ test("commands use the endpoints and certificates in the environment, unless the
   onTestFinished(() => void vi.unstubAllEnvs());
   expect(settingsFrom()).toMatchObject({
     endpoints: ["a:1", "b:2"],
-    tls: { cert: readFileSync(file("client.crt")), ca: readFileSync(CA) },
+    credentials: { tls: { cert: readFileSync(file("client.crt")), ca: readFileSync(CA) } },
   });
   expect(settingsFrom("--endpoints", "c:3", "--tls-cert", file("n1.crt"))).toMatchObject({
     endpoints: ["c:3"],
-    tls: { cert: readFileSync(file("n1.crt")) },
+    credentials: { tls: { cert: readFileSync(file("n1.crt")) } },
   });
 });
 

@@ -60,7 +60,13 @@ async function openConnection(clock: ManualClock): Promise<{
     connect: async (_address, handler) => {
       handlers.push(handler);
       receive({ type: "cluster", clusterUid: "uid", addresses: [], stateMachine: "quorate/kv" });
-      return { remote: "n1:1", bufferedBytes: 0, send: () => undefined, close: () => undefined };
+      return {
+        remote: "n1:1",
+        caller: { name: "n1", role: "member" },
+        bufferedBytes: 0,
+        send: () => undefined,
+        close: () => undefined,
+      };
     },
     close: () => Promise.resolve(),
   };

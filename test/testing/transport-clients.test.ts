@@ -47,6 +47,7 @@ function replaceInHandler(
 function replaceInConnection(connection: Connection, other: Partial<Connection>): Connection {
   return {
     remote: connection.remote,
+    caller: connection.caller,
     get bufferedBytes() {
       return connection.bufferedBytes;
     },
@@ -206,6 +207,7 @@ const WRONG_LINKS: readonly (readonly [
       connect: (address, handler, signal) =>
         link.connect(address, handler, signal).catch(() => ({
           remote: address,
+          caller: { name: address, role: "member" },
           bufferedBytes: 0,
           send: () => undefined,
           close: () => undefined,

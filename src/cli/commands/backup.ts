@@ -58,13 +58,13 @@ incomplete or damaged, nothing is written. The members and the clients of the ol
 }
 
 async function save(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
-  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   const { force = false } = flags;
   if (!force) assertAbsent(path);
   const members = new Map(
     endpoints.map((at) => [
       at,
-      MemberClient.connect(at, { timeoutMs, link: new TcpClientLink({ tls }) }),
+      MemberClient.connect(at, { timeoutMs, link: new TcpClientLink(credentials) }),
     ]),
   );
   const close = () => Promise.all([...members.values()].map((member) => member.close()));

@@ -20,8 +20,8 @@ queues. Only this machine can open the page, and only with this link. Ctrl-C end
       }),
     )
     .action(async ({ allowChanges: allowsChanges = false, port = 0, ...flags }) => {
-      const { endpoints, tls } = clientSettings(flags);
-      await serve(await Dashboard.start({ endpoints, tls, allowsChanges, port }));
+      const { endpoints, credentials } = clientSettings(flags);
+      await serve(await Dashboard.start({ endpoints, credentials, allowsChanges, port }));
     });
 }
 

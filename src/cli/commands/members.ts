@@ -143,8 +143,8 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
 
 /** Lists the members according to the leader. If no leader answers, lists what another member knows, with exit code 1. */
 async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
-  const { endpoints, timeoutMs, tls } = clientSettings(flags);
-  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), tls);
+  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
+  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), credentials);
   const [leader, first] = await Promise.allSettled([client.waitForLeader(), client.status()]);
   const answer = leader.status === "fulfilled" ? leader : first;
   if (answer.status === "rejected") throw answer.reason;

@@ -8,7 +8,7 @@ import type { RemoteStatus } from "../../client/index.ts";
 import { isRaftError, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
 import { TcpClientLink } from "../../transport/tcp.ts";
-import type { TlsOptions } from "../../transport/tcp.ts";
+import type { Credentials } from "../../transport/tcp.ts";
 import { PRIVATE_FILE } from "../../util/folders.ts";
 import { sizeOf } from "../../util/sizes.ts";
 import { version } from "../../util/version.ts";
@@ -50,12 +50,16 @@ entry that it has applied, the range of its log, its last snapshot, and how much
 }
 
 async function show(flags: ClientFlags & { readonly ready?: true }): Promise<void> {
-  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   const readyWithinMs = flags.timeout ?? READY_TIMEOUT_MS;
   const obstacles = flags.ready
-    ? await Promise.all(endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, tls)))
+    ? await Promise.all(
+        endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, credentials)),
+      )
     : [];
-  const reports = await Promise.all(endpoints.map((endpoint) => ask(endpoint, timeoutMs, tls)));
+  const reports = await Promise.all(
+    endpoints.map((endpoint) => ask(endpoint, timeoutMs, credentials)),
+  );
   print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) process.stderr.write(`${problem}\n`);
@@ -66,13 +70,13 @@ async function show(flags: ClientFlags & { readonly ready?: true }): Promise<voi
 async function untilReady(
   endpoint: string,
   timeoutMs: number,
-  tls: TlsOptions | undefined,
+  credentials: Credentials,
 ): Promise<string | undefined> {
   try {
-    await withMember(endpoint, timeoutMs, tls, (member) => member.ready());
+    await withMember(endpoint, timeoutMs, credentials, (member) => member.ready());
     return undefined;
   } catch {
-    const reply = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), tls);
+    const reply = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), credentials);
     const reason =
       "status" in reply
         ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(reply.status)}`
@@ -92,9 +96,9 @@ function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): stri
 export async function ask(
   endpoint: string,
   timeoutMs: number,
-  tls: TlsOptions | undefined,
+  credentials: Credentials,
 ): Promise<Report> {
-  return await withMember(endpoint, timeoutMs, tls, (member) =>
+  return await withMember(endpoint, timeoutMs, credentials, (member) =>
     member.status().then(
       (answer) => ({ endpoint, status: answer }),
       (error: unknown) => ({ endpoint, error: error as RaftError }),
@@ -105,10 +109,13 @@ export async function ask(
 async function withMember<Result>(
   endpoint: string,
   timeoutMs: number,
-  tls: TlsOptions | undefined,
+  credentials: Credentials,
   work: (member: MemberClient) => Promise<Result>,
 ): Promise<Result> {
-  const member = MemberClient.connect(endpoint, { timeoutMs, link: new TcpClientLink({ tls }) });
+  const member = MemberClient.connect(endpoint, {
+    timeoutMs,
+    link: new TcpClientLink(credentials),
+  });
   try {
     return await work(member);
   } finally {
@@ -192,19 +199,23 @@ no keys and no values. The exit code is 1 if no endpoint responds.`,
 
 /** Writes the file even if no member has answered. */
 async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
-  const { endpoints, timeoutMs, tls } = clientSettings(flags);
+  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   if (!flags.force) assertAbsent(path);
 
-  const asked = await Promise.all(endpoints.map((endpoint) => ask(endpoint, timeoutMs, tls)));
+  const asked = await Promise.all(
+    endpoints.map((endpoint) => ask(endpoint, timeoutMs, credentials)),
+  );
   // Members that the user has not named can be those with the problem.
   const known = asked.flatMap((each) => ("status" in each ? each.status.members : []));
   const others = new Set(known.map(({ address }) => address));
   for (const endpoint of endpoints) others.delete(endpoint);
-  const more = await Promise.all([...others].map((address) => ask(address, timeoutMs, tls)));
+  const more = await Promise.all(
+    [...others].map((address) => ask(address, timeoutMs, credentials)),
+  );
   const members = await Promise.all(
     [...asked, ...more].map(async (each) => ({
       status: toJson(each),
-      diagnostics: await diagnosticsAt(each, timeoutMs, tls),
+      diagnostics: await diagnosticsAt(each, timeoutMs, credentials),
     })),
   );
   const createdAt = new Date().toISOString();
@@ -221,11 +232,13 @@ async function write(path: string, flags: ClientFlags & { readonly force?: true 
 async function diagnosticsAt(
   asked: Report,
   timeoutMs: number,
-  tls: TlsOptions | undefined,
+  credentials: Credentials,
 ): Promise<unknown> {
   if ("error" in asked) return null;
   try {
-    return await withMember(asked.endpoint, timeoutMs, tls, (member) => member.diagnostics());
+    return await withMember(asked.endpoint, timeoutMs, credentials, (member) =>
+      member.diagnostics(),
+    );
   } catch (error) {
     if (isRaftError(error)) return { error: describeFailure(error) };
     throw error;

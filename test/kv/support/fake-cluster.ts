@@ -291,6 +291,7 @@ export class FakeCluster implements ClientLink {
 /** One end of a connection in memory. Frames arrive in order, one turn later. */
 export class FakeConnection implements Connection {
   readonly remote: string;
+  readonly caller: Connection["caller"];
   bufferedBytes = 0;
   /** Whether sent frames stay in the buffer until `drain` is called. */
   isSlow = false;
@@ -303,6 +304,7 @@ export class FakeConnection implements Connection {
   constructor(clock: ManualClock, remote: string) {
     this.#clock = clock;
     this.remote = remote;
+    this.caller = { name: remote, role: "member" };
   }
 
   get closed(): boolean {
