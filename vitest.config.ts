@@ -8,11 +8,11 @@ import type { TestSpecification } from "vitest/node";
 /** `npm test` builds the package first. All other commands run the sources, so that they never test an old build. */
 const isBuilt = process.env["npm_lifecycle_event"] === "test";
 
-/** Tests that only a script of their own runs, because they build another commit or install packages. */
-const SEPARATE = {
-  acceptance: "test/acceptance/embedded-service.test.ts",
-  "test:upgrade": "test/acceptance/upgrade.test.ts",
-  "check:setups": "test/setups/installed.test.ts",
+/** Patterns of the tests that only a script of their own runs, because they build another commit, install packages or need other programs. */
+const SEPARATE: Readonly<Record<string, readonly string[]>> = {
+  acceptance: ["test/acceptance/embedded-service.test.ts", "test/acceptance/http/**"],
+  "test:upgrade": ["test/acceptance/upgrade.test.ts"],
+  "check:setups": ["test/setups/installed.test.ts"],
 };
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */
@@ -47,7 +47,7 @@ export default defineConfig({
     sequence: { sequencer: LongestFirst },
     exclude: Object.entries(SEPARATE)
       .filter(([script]) => script !== process.env["npm_lifecycle_event"])
-      .map(([, file]) => file),
+      .flatMap(([, patterns]) => patterns),
     testTimeout: 60_000,
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,
