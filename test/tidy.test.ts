@@ -199,7 +199,7 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 }
 
 test.each([
-  ["test/core/RULES.md", "(?<!store |embedding )\\brules?"],
+  ["test/core/RULES.md", "(?<!store |embedding |http )\\brules?"],
   ["test/embedding/RULES.md", "embedding rules?"],
   ["test/kv/RULES.md", "store rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {

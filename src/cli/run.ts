@@ -22,6 +22,10 @@ const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise
     "show a running cluster in the browser",
     async () => (await import("./commands/dashboard.ts")).dashboard,
   ],
+  http: [
+    "serve the store over HTTP and JSON, for programs in any language",
+    async () => (await import("./commands/http.ts")).http,
+  ],
   status: [
     "show the leader and the state of each member",
     async () => (await import("./commands/status.ts")).status,

@@ -3,6 +3,7 @@
 import { systemClock } from "../index.ts";
 import { valueToJson } from "../kv/index.ts";
 import type { JobState, KvClient, KvJobInfo, KvValue } from "../kv/index.ts";
+import { holderOf } from "../util/holders.ts";
 import type { JobAction, JobLine, ShownJob } from "./state.ts";
 
 /** Maximum number of jobs that are read to find those that run. */
@@ -102,7 +103,7 @@ function timeOf({ endedAt, startedAt, dueAt }: KvJobInfo): number {
 }
 
 function processOf({ host, process }: KvJobInfo): string | undefined {
-  return host === undefined ? undefined : `${process}@${host}`;
+  return host === undefined ? undefined : holderOf(host, process);
 }
 
 function jsonOf(value: unknown): string | undefined {

@@ -3,6 +3,7 @@
 import type { CallOptions } from "../client/index.ts";
 import { systemClock } from "../index.ts";
 import type { KvClient, KvJobInfo, KvListedLock, KvListedSchedule } from "../kv/index.ts";
+import { holderOf } from "../util/holders.ts";
 import type { LockHolder, LockList, LockState, QueueState } from "./state.ts";
 
 const MAX_QUEUES = 100;
@@ -89,5 +90,5 @@ function lockFrom(name: string, requests: readonly KvListedLock[]): LockState {
 function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
   return entries
     .slice(0, MAX_SHOWN)
-    .map(({ host, process, durationMs }) => ({ process: `${process}@${host}`, durationMs }));
+    .map(({ host, process, durationMs }) => ({ process: holderOf(host, process), durationMs }));
 }

@@ -3,7 +3,7 @@
  * token in its path, and must come from the page itself.
  */
 
-import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -16,6 +16,7 @@ import { KvClient } from "../kv/index.ts";
 import { TcpClientLink } from "../transport/tcp.ts";
 import type { Credentials } from "../transport/tcp.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../util/ports.ts";
+import { hasForeignOrigin, hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { Collector } from "./collector.ts";
 import { answerGet, answerPost } from "./requests.ts";
 import type { PageAnswer, PageRequests } from "./requests.ts";
@@ -33,9 +34,6 @@ export interface DashboardOptions {
   /** Only for a cluster on this machine. */
   readonly playground?: Playground | undefined;
 }
-
-/** Maximum size of a request in bytes. A value of the store has at most 1 MiB, and JSON can need six characters for one. */
-const MAX_BODY_BYTES = 8 * 2 ** 20;
 
 /** Maximum time in milliseconds for the cluster to answer a request of the page. */
 const TIMEOUT_MS = 5000;
@@ -69,6 +67,7 @@ const HEADERS: OutgoingHttpHeaders = {
 export class Dashboard {
   readonly #server: Server;
   readonly #token = randomBytes(24).toString("base64url");
+  readonly #isToken = matcherOf(this.#token);
   readonly #files = pageFiles();
   readonly #strangers = new WaitingRoom({
     clock: systemClock,
@@ -119,7 +118,7 @@ export class Dashboard {
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { pathname, searchParams } = new URL(request.url ?? "/", "http://localhost");
     const [, token = "", ...rest] = pathname.split("/");
-    const refusal = refusalOf(request) ?? (isSame(token, this.#token) ? undefined : WRONG_TOKEN);
+    const refusal = refusalOf(request) ?? (this.#isToken(token) ? undefined : WRONG_TOKEN);
     if (refusal !== undefined) return send(response, 403, "text/plain", `${refusal}\n`);
     this.#strangers.release(request.socket);
 
@@ -163,36 +162,19 @@ function pageFiles(): ReadonlyMap<string, { readonly type: string; readonly text
 
 const WRONG_TOKEN = "Open the link that quorate has printed: it contains a secret token.";
 
-/**
- * Returns the reason why the request does not come from the page. A web site can let its own name point to this machine, but then the
- * browser sends this name. The port can be another one, because of a tunnel.
- */
-function refusalOf({ headers }: IncomingMessage): string | undefined {
-  const { host = "", origin } = headers;
-  if (!/^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/.test(host))
-    return "Open the page as 127.0.0.1 or localhost.";
-  if (origin !== undefined && origin !== `http://${host}`)
+/** Returns the reason why the request does not come from the page. */
+function refusalOf(request: IncomingMessage): string | undefined {
+  if (!hasOwnHost(request)) return "Open the page as 127.0.0.1 or localhost.";
+  if (hasForeignOrigin(request, `http://${request.headers.host}`))
     return "Requests of other web sites are refused.";
   return undefined;
 }
 
-/** Compares in constant time. */
-function isSame(given: string, secret: string): boolean {
-  const [left, right] = [given, secret].map((text) => createHash("sha256").update(text).digest());
-  return left !== undefined && right !== undefined && timingSafeEqual(left, right);
-}
-
-/** Returns the JSON of the request, or `undefined` if it is invalid. Rejects if it is too long. */
+/** Returns the JSON of the request, or `undefined` if it is invalid. Rejects if it is too long or too slow. */
 async function bodyOf(request: IncomingMessage): Promise<unknown> {
-  const chunks: Buffer[] = [];
-  let length = 0;
-  for await (const chunk of request as AsyncIterable<Buffer>) {
-    length += chunk.length;
-    if (length > MAX_BODY_BYTES) throw new RangeError("the request is too long");
-    chunks.push(chunk);
-  }
+  const body = await readBody(request, systemClock);
   try {
-    return JSON.parse(Buffer.concat(chunks).toString());
+    return JSON.parse(body.toString());
   } catch {
     return undefined;
   }

@@ -274,6 +274,7 @@ test("each command has a help page", async () => {
     "demo",
     "node",
     "dashboard",
+    "http",
     "status",
     "members",
     "backup",

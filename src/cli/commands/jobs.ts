@@ -6,6 +6,7 @@ import { isRaftError } from "../../errors.ts";
 import { systemClock } from "../../index.ts";
 import { KvClient, MAX_DEAD_LETTERS } from "../../kv/index.ts";
 import type { JobState, KvJobInfo, KvListedQueue } from "../../kv/index.ts";
+import { holderOf } from "../../util/holders.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -152,7 +153,7 @@ async function show(client: KvClient, queue: string, id: string): Promise<Output
 function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
   const rows = all.map((job) => {
     const { id, attempts, key, host, process } = job;
-    const owner = process === undefined ? "-" : `${process}@${host}`;
+    const owner = process === undefined ? "-" : holderOf(host, process);
     return [id, momentOf(job), String(attempts), owner, key ?? "-"];
   });
   const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed or running.`;

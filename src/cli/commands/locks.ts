@@ -3,6 +3,7 @@
 import type { Command } from "commander";
 import { KvClient } from "../../kv/index.ts";
 import type { KvListedLock } from "../../kv/index.ts";
+import { holderOf } from "../../util/holders.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -91,7 +92,7 @@ async function release(client: KvClient, { name, token, owner }: Holder): Promis
 }
 
 function processOf({ host, process }: KvListedLock): string {
-  return `${process}@${host}`;
+  return holderOf(host, process);
 }
 
 function jsonOf({ name, mode, token, host, process }: KvListedLock): object {

@@ -90,6 +90,23 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
 
 const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
 
+/** The parts of a client with which `quorate/http` sends commands for its callers. */
+export interface ClientParts {
+  readonly calls: Calls;
+  readonly store: StoreCalls;
+  readonly ids: JobIds;
+}
+
+const allParts = new WeakMap<KvClient, ClientParts>();
+
+/** Throws `RAFT_INVALID_OPTION` if this is no client. */
+export function partsOf(client: KvClient): ClientParts {
+  const parts = allParts.get(client);
+  if (parts === undefined)
+    throwIfInvalid(["the client must be a result of connect, embed or KvClient.connect"]);
+  return parts as ClientParts;
+}
+
 /**
  * A client of the key-value store.
  *
@@ -138,6 +155,7 @@ export class KvClient implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
+    allParts.set(this, { calls, store: this.#store, ids: this.#ids });
   }
 
   /** Returns the value of a key. */

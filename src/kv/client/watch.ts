@@ -1,7 +1,7 @@
 /** The client's watch: the state of some keys, and then every change. */
 
 import type { Calls } from "../../client/calls.ts";
-import type { CallOptions } from "../../client/options.ts";
+import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
 import { detached } from "../../codec/msgpack.ts";
 import { compareText } from "../../codec/text.ts";
 import type { LogIndex } from "../../core/types.ts";
@@ -14,7 +14,7 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
-import { changesFrom, prefixRule } from "../protocol/changes.ts";
+import { changesFrom, prefixRule, sizeOfChange } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
 import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
@@ -133,10 +133,10 @@ export class ChangeReader {
     this.#base = base;
   }
 
-  /** Returns the state. `options` apply to each request. */
-  async state(options: CallOptions): Promise<Step> {
+  /** Returns the state. `options` apply to each request. Rejects with `RAFT_TOO_LARGE` as soon as it has read more than `maxBytes` of it. */
+  async state(options: CallOptions, maxBytes: number = Infinity): Promise<Step> {
     for (;;) {
-      const step = await this.#tryState(options);
+      const step = await this.#tryState(options, maxBytes);
       if (step !== undefined) return loopOf(this.#calls.settings.clock).admit(step);
     }
   }
@@ -146,23 +146,29 @@ export class ChangeReader {
    * ten seconds if nothing changes. `options` apply to each request.
    */
   async next(position: Position, wait: boolean, options: CallOptions): Promise<Step> {
-    const found = await this.#changes(position, wait, options);
+    const found = await this.changes(position, wait, options);
     if (found === undefined) return this.state(options);
     return loopOf(this.#calls.settings.clock).admit(found);
   }
 
   /** Returns `undefined` if changes were lost in the meantime. */
-  async #tryState(options: CallOptions): Promise<Step | undefined> {
+  async #tryState(options: CallOptions, maxBytes: number): Promise<Step | undefined> {
     const found = new Map<string, KvChange<KvValue>>();
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
-    for (;;) {
+    for (let bytes = 0; ;) {
       for (const entry of page.entries) {
-        const change = this.#delivered({ type: "put", ...entry });
+        const put = { type: "put", ...entry } as const;
+        const change = this.#delivered(put);
         found.set(change.key, change);
+        bytes += sizeOfChange(put);
+      }
+      if (bytes > maxBytes) {
+        const text = `the keys of the watch and their values have more than ${maxBytes} bytes`;
+        throw rejection("RAFT_TOO_LARGE", `${text}: use a longer prefix`);
       }
       while (position.index < page.position.index) {
-        const since: Step | undefined = await this.#changes(position, false, options);
+        const since: Step | undefined = await this.changes(position, false, options);
         if (since === undefined) return undefined;
         for (const change of since.event.changes) {
           if (change.type === "put") found.set(change.key, change);
@@ -192,10 +198,10 @@ export class ChangeReader {
   }
 
   /** Returns `undefined` if the member does not have all changes after `position`. */
-  async #changes(
+  async changes(
     { index, timeline }: Position,
     wait: boolean,
-    options: CallOptions,
+    options: ReadCallOptions,
   ): Promise<Step | undefined> {
     const query = { type: "changes", ...this.#selection, after: index, wait };
     // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.
@@ -209,7 +215,7 @@ export class ChangeReader {
       return { event, position: this.#at(found.index) };
     };
     try {
-      return await this.#calls.poll(query, accept, { ...options, consistency }, timeline);
+      return await this.#calls.poll(query, accept, { consistency, ...options }, timeline);
     } catch (error) {
       if (isRaftError(error, "RAFT_LOST")) return undefined;
       throw error;

@@ -1,0 +1,83 @@
+/** `quorate http`: serves the store over HTTP and JSON. */
+
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import type { Command } from "commander";
+import { messageOf } from "../../errors.ts";
+import { serveHttp } from "../../http/index.ts";
+import type { HttpServerOptions } from "../../http/index.ts";
+import { KvClient } from "../../kv/index.ts";
+import { TcpClientLink } from "../../transport/tcp.ts";
+import { clientSettings, connecting, DURATION, integerOption } from "../arguments.ts";
+import { itemsOf, textOption } from "../arguments.ts";
+import type { ClientSettings } from "../arguments.ts";
+import { UsageError } from "../failures.ts";
+import { abortOn, print } from "../terminal.ts";
+
+const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds (default: 5000)";
+
+export function http(command: Command): void {
+  connecting(command)
+    .description(
+      `Serves keys, watches, leases, locks, queues and machines to programs in any language. Each call is POST /v1/NAME with a
+JSON object; docs/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
+several behind a load balancer. GET /readyz says whether it reaches a leader.
+
+Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.`,
+    )
+    .addOption(
+      textOption("--listen <HOST:PORT>", "address of this server").default("127.0.0.1:7180"),
+    )
+    .addOption(
+      textOption(
+        "--token-file <FILE>",
+        'callers must send its text as "Authorization: Bearer TOKEN"',
+      ),
+    )
+    .addOption(textOption("--https-cert <FILE>", "certificate of this server, as PEM"))
+    .addOption(textOption("--https-key <FILE>", "its key, as PEM"))
+    .addOption(
+      textOption(
+        "--allow-host <LIST>",
+        "without a token: names of this server, other than localhost",
+      ),
+    )
+    .option("--insecure", "listen beyond loopback without HTTPS or without a token")
+    .addOption(integerOption("--timeout <MS>", TIMEOUT, DURATION))
+    .action(async (flags) => {
+      const { listen, tokenFile, httpsCert, httpsKey, allowHost, insecure } = flags;
+      if ((httpsCert === undefined) !== (httpsKey === undefined))
+        throw new UsageError("HTTPS needs both --https-cert and --https-key");
+      const [cert, key] = [textIn("https-cert", httpsCert), textIn("https-key", httpsKey)];
+      await serve(clientSettings(flags), {
+        listen,
+        insecure,
+        token: textIn("token-file", tokenFile)?.trim(),
+        hosts: allowHost === undefined ? undefined : itemsOf(allowHost),
+        tls: cert === undefined || key === undefined ? undefined : { cert, key },
+      });
+    });
+}
+
+/** Serves until a signal arrives. */
+async function serve(settings: ClientSettings, options: HttpServerOptions): Promise<void> {
+  const { credentials, ...rest } = settings;
+  const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
+  const client = KvClient.connect({ ...rest, link: new TcpClientLink(credentials) });
+  try {
+    const server = await serveHttp(client, options);
+    print(`Listening on ${server.url}`);
+    if (!stop.aborted) await once(stop, "abort");
+    await server.close();
+  } finally {
+    await client.close();
+  }
+}
+
+function textIn(option: string, path: string | undefined): string | undefined {
+  try {
+    return path === undefined ? undefined : readFileSync(path, "utf8");
+  } catch (error) {
+    throw new UsageError(`--${option} cannot be used: ${messageOf(error)}`);
+  }
+}

@@ -1,0 +1,6 @@
+/** Exports of `quorate/http`: the store over HTTP and JSON. */
+
+export { httpHandler } from "./handler.ts";
+export type { HttpHandler, HttpOptions } from "./handler.ts";
+export { serveHttp } from "./server.ts";
+export type { HttpServer, HttpServerOptions } from "./server.ts";
