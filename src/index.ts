@@ -3,7 +3,7 @@
 export type { LogIndex, Role, Term } from "./core/types.ts";
 export type { PeerStatus, RaftStatus } from "./core/status.ts";
 export { connect, embed } from "./embed/embed.ts";
-export type { ConnectOptions, Embedded, EmbeddedMember } from "./embed/embed.ts";
+export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./embed/embed.ts";
 export type { EmbedOptions } from "./embed/options.ts";
 export type { MemberEvents } from "./embed/supervisor.ts";
 export { isRaftError, RaftError } from "./errors.ts";

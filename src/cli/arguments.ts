@@ -23,7 +23,8 @@ const DEFAULT_TIMEOUT_MS = 5000;
 export const DURATION = { min: 1, max: 86_400_000 } as const;
 
 type TlsFlags = { readonly tlsCert?: string; readonly tlsKey?: string; readonly tlsCa?: string };
-type ConnectionFlags = TlsFlags & { readonly endpoints?: string };
+type CredentialFlags = TlsFlags & { readonly secretFile?: string };
+type ConnectionFlags = CredentialFlags & { readonly endpoints?: string };
 
 /** Values of the options that `asClient` declares. */
 export type ClientFlags = ConnectionFlags & { readonly timeout?: number; readonly json?: true };
@@ -49,6 +50,7 @@ export function connecting(command: Command): Command<[], ConnectionFlags> {
   const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
   return command
     .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
+    .addOption(secretFileOption("the secret of the cluster, or a token").env("QUORATE_SECRET_FILE"))
     .addOption(
       new Option("--tls-cert <FILE>", "for TLS: certificate of this client, as PEM").env(
         "QUORATE_TLS_CERT",
@@ -61,6 +63,13 @@ export function connecting(command: Command): Command<[], ConnectionFlags> {
 /** Declares the options of a command that calls a cluster and prints the result. */
 export function asClient(command: Command, otherTimeout = ""): Command<[], ClientFlags> {
   return connecting(command).addOption(timeoutOption(otherTimeout)).option("--json", "print JSON");
+}
+
+export function secretFileOption(content: string): Option<"--secret-file <FILE>"> {
+  return new Option(
+    "--secret-file <FILE>",
+    `file with ${content} (default: the value of QUORATE_SECRET)`,
+  );
 }
 
 /** `other` continues the sentence about the default. */
@@ -144,16 +153,27 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
   return {
     endpoints: endpoints === undefined ? DEFAULT_ENDPOINTS : itemsOf(endpoints),
     timeoutMs: timeout,
-    credentials: { tls: tlsFrom(flags) },
+    credentials: credentialsFrom(flags),
   };
 }
 
+/** Reads the files of the credentials. Without any, the transport and the link use `QUORATE_SECRET`. */
+export function credentialsFrom(flags: CredentialFlags): Credentials {
+  return { secret: contentOf("secret-file", flags.secretFile), tls: tlsFrom(flags) };
+}
+
+/** Reads a text file. The error does not contain the path, because a user may pass the secret itself by mistake. */
+export function contentOf(option: string, path: string | undefined): string | undefined {
+  try {
+    return path === undefined ? undefined : readFileSync(path, "utf8");
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new UsageError(`--${option} must be the path of a file that can be read, got ${code}`);
+  }
+}
+
 /** Reads the three TLS files, or none. */
-export function tlsFrom({
-  tlsCert: cert,
-  tlsKey: key,
-  tlsCa: ca,
-}: TlsFlags): TlsOptions | undefined {
+function tlsFrom({ tlsCert: cert, tlsKey: key, tlsCa: ca }: TlsFlags): TlsOptions | undefined {
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     throw new UsageError("TLS needs all of --tls-cert, --tls-key and --tls-ca");

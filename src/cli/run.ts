@@ -18,6 +18,14 @@ const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise
     "run one member, for a cluster of several machines",
     async () => (await import("./commands/node.ts")).node,
   ],
+  secret: [
+    "create a secret for a cluster",
+    async () => (await import("./commands/secret.ts")).secret,
+  ],
+  token: [
+    "derive the credential of an application from the secret",
+    async () => (await import("./commands/secret.ts")).token,
+  ],
   dashboard: [
     "show a running cluster in the browser",
     async () => (await import("./commands/dashboard.ts")).dashboard,
@@ -153,7 +161,8 @@ function configure(command: CommandUnknownOpts, path: readonly string[]): void {
 function problemOf(command: CommandUnknownOpts, name: string, error: CommanderError): string {
   const { args, commands, registeredArguments: operands } = command;
   if (!/^commander\.(unknownCommand|missingArgument|excessArguments)$/.test(error.code))
-    return error.message.replace(/^error: /, "");
+    // The value of an unknown option such as --secret=... must not appear in a log.
+    return error.message.replace(/^error: /, "").replace(/^(unknown option '[^=']*)=.*'/, "$1'");
   if (commands.length > 0 && operands.length === 0) return unknown(command, args[0]);
   const expected = operands.map((operand) => {
     const text = `${operand.name()}${operand.variadic ? " ..." : ""}`;

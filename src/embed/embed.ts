@@ -14,7 +14,8 @@ import { KvClient } from "../kv/index.ts";
 import type { KvClientOptions } from "../kv/index.ts";
 import type { NodeStatus } from "../node/status.ts";
 import { TcpClientLink } from "../transport/tcp.ts";
-import type { TcpClientLinkOptions } from "../transport/tcp.ts";
+import type { Credentials, MemberCredentials, TcpClientLinkOptions } from "../transport/tcp.ts";
+import { Security } from "../transport/security.ts";
 import { checkOptions, isObject, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/line-logger.ts";
 import { pause, Scope } from "../util/scope.ts";
@@ -47,6 +48,12 @@ export interface Embedded extends KvClient {
    */
   ready(options?: CallOptions): Promise<void>;
   /**
+   * Replaces the secrets, the certificates or the revoked names of the member and its client, like `TcpTransport.setCredentials`. Parts that
+   * are left out stay as they are. Call it in every process of the data folder. Resolves when they are in force in this process. Rejects
+   * with `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: MemberCredentials): Promise<void>;
+  /**
    * Closes the client like `KvClient.close`. Then the member hands over its leadership and stops, and another process can take over the
    * folder. Can be called more than once.
    */
@@ -55,11 +62,20 @@ export interface Embedded extends KvClient {
 
 /** Options of `connect`. */
 export interface ConnectOptions
-  extends KvClientOptions, Pick<TcpClientLinkOptions, "tls" | "clusterId"> {}
+  extends KvClientOptions, Pick<TcpClientLinkOptions, "secret" | "tls" | "clusterId"> {}
+
+/** The client of the store that `connect` returns. */
+export interface Connected extends KvClient {
+  /** Replaces the token, the secret or the certificates. Calls go on meanwhile. Rejects with `RAFT_INVALID_OPTION`, and changes nothing then. */
+  setCredentials(changes: Credentials): Promise<void>;
+}
 
 /** Maximum time in milliseconds for the member to answer, which includes a change of its process. */
 const ANSWER_WITHIN_MS = 3000;
 const RETRY_MS = 50;
+
+const OWN_LINK =
+  "setCredentials does not work with the option link: change the credentials of your link";
 
 /**
  * Starts a member of the store in this process, and returns a client of its cluster. If another process has the same data folder, this one
@@ -75,15 +91,20 @@ const RETRY_MS = 50;
  * `RAFT_WRONG_MEMBERS` if the folder does not fit `peers`, or like `RaftNode.start`.
  */
 export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
-  const settings = settingsOf(options);
-  const { thread = true, timeoutMs, leaseTtlMs, tls, clusterId } = options;
+  const given = settingsOf(options);
+  // Checks the credentials also in a process that does not run the member yet.
+  const security = new Security(given.tcp, "member");
+  const settings = { ...given, tcp: { ...given.tcp, ...security.credentials } };
+  const { secret, tls } = settings.tcp;
+  const { thread = true, timeoutMs, leaseTtlMs, clusterId } = options;
   if (isMemberThread() || (!thread && isCalledFrom(settings.machines))) {
     const text =
       "the module of the machines calls embed: move the machines to a module that does not import the rest of the service";
     throw rejection("RAFT_INVALID_OPTION", text);
   }
   const { id, address } = settings.member;
-  const { link = new TcpClientLink({ tls, clusterId }) } = options;
+  const tcpLink = new TcpClientLink({ secret, tls, clusterId });
+  const { link = tcpLink } = options;
   const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
   const supervisor = new Supervisor(settings, thread ? serveInThread : serve, logger);
   try {
@@ -95,7 +116,12 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
       leaseTtlMs,
       logger,
     });
-    return withMember(client, id, supervisor);
+    return withMember(client, id, supervisor, async (changes) => {
+      if (link !== tcpLink) throwIfInvalid([OWN_LINK]);
+      security.update(changes, id);
+      tcpLink.setCredentials({ secret: changes.secret, tls: changes.tls });
+      await supervisor.renew(security.credentials);
+    });
   } catch (error) {
     await supervisor.close();
     throw error;
@@ -104,17 +130,30 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
 
 /**
  * Returns a client of the members at one address `host:port`, at several addresses, or with more options. It connects with the first call.
- * Throws `RAFT_INVALID_OPTION`.
+ * Without the options `secret` and `tls`, it uses the secret or the token in `QUORATE_SECRET`. Throws `RAFT_INVALID_OPTION`.
  */
-export function connect(options: string | readonly string[] | ConnectOptions): KvClient {
-  if (!isObject(options) || Array.isArray(options)) return KvClient.connect(options);
-  const { tls, clusterId, ...rest } = options as ConnectOptions;
-  if (tls === undefined && clusterId === undefined) return KvClient.connect(rest);
-  if (rest.link !== undefined) throwIfInvalid(["link excludes tls and clusterId"]);
-  return KvClient.connect({ ...rest, link: new TcpClientLink({ tls, clusterId }) });
+export function connect(options: string | readonly string[] | ConnectOptions): Connected {
+  const isShort = !isObject(options) || Array.isArray(options);
+  const endpoints = typeof options === "string" ? options.split(/\s*,\s*/) : options;
+  const { secret, tls, clusterId, ...rest } = (isShort ? { endpoints } : options) as ConnectOptions;
+  if (rest.link !== undefined && (secret ?? tls ?? clusterId) !== undefined)
+    throwIfInvalid(["link excludes secret, tls and clusterId"]);
+  const link = new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
+  return Object.assign(KvClient.connect({ ...rest, link: rest.link ?? link }), {
+    setCredentials: (changes: Credentials) =>
+      new Promise<void>((resolve) => {
+        if (rest.link !== undefined) throwIfInvalid([OWN_LINK]);
+        resolve(link.setCredentials(changes));
+      }),
+  });
 }
 
-function withMember(client: KvClient, id: string, supervisor: Supervisor): Embedded {
+function withMember(
+  client: KvClient,
+  id: string,
+  supervisor: Supervisor,
+  setCredentials: Embedded["setCredentials"],
+): Embedded {
   const ask = askingOnce(supervisor);
   const status = async (): Promise<NodeStatus> => {
     const { code, text } = await ask("/status");
@@ -133,6 +172,7 @@ function withMember(client: KvClient, id: string, supervisor: Supervisor): Embed
   const closeClient = client.close.bind(client);
   return Object.assign(client, {
     member,
+    setCredentials,
     handler: (request: IncomingMessage, response: ServerResponse) =>
       void respond(paths, request, response),
     ready: (options: CallOptions = {}) => untilReady(supervisor, ask, options),

@@ -11,7 +11,7 @@ import { memberName } from "../node/options.ts";
 import type { MemberOptions } from "../node/options.ts";
 import type { FileStorageOptions } from "../storage/file-storage.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
-import { tlsRule } from "../transport/tls.ts";
+import { memberCredentialRules } from "../transport/security.ts";
 import { addressFrom, isLoopback, parseAddress } from "../util/address.ts";
 import {
   anything,
@@ -100,7 +100,7 @@ const rules: Rules<keyof EmbedOptions> = {
   ),
   thread: trueOrFalse,
   logger: hasMethods("info", "warn", "error"),
-  tls: tlsRule,
+  ...memberCredentialRules,
   insecure: trueOrFalse,
   listen: reachable,
   maxClients: anything,
@@ -132,11 +132,10 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
   const address = given.address ?? self?.address;
   throwIfInvalid([...memberName("id", id), ...contradictionsIn(given, peers, address, id)]);
 
-  const { machines, tls, listen, insecure, maxClients, quotaBytes, reserveBytes } = given;
+  const { machines, secret, tls, revoked, listen, insecure, maxClients, quotaBytes, reserveBytes } =
+    given;
   const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot } = given;
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
-  // A `Buffer` would arrive in the thread as a `Uint8Array`.
-  const pem = tls && { cert: String(tls.cert), key: String(tls.key), ca: String(tls.ca) };
   return {
     data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
     storage: { quotaBytes, reserveBytes },
@@ -153,7 +152,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
       heartbeatIntervalMs,
       snapshot,
     },
-    tcp: { listen, tls: pem, insecure, maxClients },
+    tcp: { listen, secret, tls, revoked, insecure, maxClients },
     transport: given.transport,
     others,
     asksToJoin: given.join === true && others.length > 0,
@@ -174,6 +173,9 @@ function contradictionsIn(
       'functions cannot be passed to a thread: pass the module of the machines, as in machines: new URL("./machines.js", import.meta.url), or set thread: false',
     thread && (storage ?? transport) && "storage and transport need thread: false",
     storage && data !== undefined && "storage and data exclude each other",
+    transport &&
+      (options.secret ?? options.tls ?? options.revoked) !== undefined &&
+      "transport excludes secret, tls and revoked: pass them to the transport",
     !transport !== !link && "transport and link need each other",
     address === undefined &&
       peers.length > 0 &&

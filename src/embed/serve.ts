@@ -9,6 +9,7 @@ import { systemClock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { KvClient } from "../kv/index.ts";
 import { TcpClientLink, TcpTransport } from "../transport/tcp.ts";
+import type { MemberCredentials } from "../transport/tcp.ts";
 import { Scope } from "../util/scope.ts";
 import { HealthServer } from "./health-server.ts";
 import { runMember } from "./member.ts";
@@ -20,6 +21,8 @@ import type { Settings } from "./options.ts";
 /** Time in milliseconds between two requests to be added. */
 const JOIN_PAUSE_MS = 1000;
 
+export type Renew = (credentials: MemberCredentials) => void | Promise<void>;
+
 /** The connections of an embedded member with the service. */
 export interface Service {
   /** Aborts when the member must stop. */
@@ -27,13 +30,16 @@ export interface Service {
   readonly logger: Logger;
   /** Called when the member has started, and after each change of its role, its leader or the members. */
   readonly onNote: (note: Note) => void;
+  /** Receives the function that passes valid new credentials to this start of the member. It is called before the first wait. */
+  readonly onRenewable: (renew: Renew) => void;
 }
 
 /** Resolves when the member was stopped. Rejects with the error that stopped it. */
 export async function serve(
   settings: Settings,
-  { signal, logger, onNote }: Service,
+  { signal, logger, onNote, onRenewable }: Service,
 ): Promise<void> {
+  const { transport, link } = networkOf(settings, onRenewable);
   const { data, member: options, tcp } = settings;
   const { id, address = await freeAddress() } = options;
   const members = options.members ?? (options.join ? undefined : [{ id, address }]);
@@ -64,13 +70,14 @@ export async function serve(
     for (const event of ["role", "leader", "members"] as const)
       member.on(event, () => publish(member));
     publish(member);
-    if (settings.asksToJoin) void askToJoin(member, settings, running, logger);
+    if (settings.asksToJoin)
+      void askToJoin(member, { endpoints: settings.others, link }, running, logger);
   };
   try {
     await runMember(
       { ...settings, member: { ...options, address, members } },
       {
-        transport: settings.transport ?? new TcpTransport(tcp),
+        transport,
         listen: tcp.listen,
         stopping: running.ended(),
         logger,
@@ -86,6 +93,18 @@ export async function serve(
   }
 }
 
+/** Returns the transport, and the link with which the member asks to be added. */
+function networkOf({ tcp, transport: own, member }: Settings, onRenewable: Service["onRenewable"]) {
+  const link = new TcpClientLink({ secret: tcp.secret, tls: tcp.tls, clusterId: member.clusterId });
+  if (own !== undefined) return { transport: own, link };
+  const transport = new TcpTransport(tcp);
+  onRenewable((credentials) => {
+    transport.setCredentials(credentials);
+    link.setCredentials({ secret: credentials.secret, tls: credentials.tls });
+  });
+  return { transport, link };
+}
+
 /** A member must know its address before it listens. If another program takes the port in between, the start is repeated. */
 async function freeAddress(): Promise<string> {
   // Without `exclusive`, all workers of `node:cluster` would get the same port, and their primary would hold it.
@@ -99,16 +118,13 @@ async function freeAddress(): Promise<string> {
 /** Asks the peers to add the member, until it has a cluster. That can also happen because the peers found one together with it. */
 async function askToJoin(
   member: Member,
-  { others: endpoints, tcp, member: { clusterId } }: Settings,
+  cluster: { readonly endpoints: readonly string[]; readonly link: TcpClientLink },
   running: Scope,
   logger: Logger,
 ): Promise<void> {
   const { id, address } = member.status();
   const isOutside = (): boolean => !member.status().members.some((each) => each.id === id);
-  const client = KvClient.connect({
-    endpoints,
-    link: new TcpClientLink({ tls: tcp.tls, clusterId }),
-  });
+  const client = KvClient.connect(cluster);
   const options = { signal: running.signal };
   let problem = "";
   while (!running.hasEnded && isOutside()) {

@@ -11,7 +11,8 @@ import { pause } from "../util/scope.ts";
 import { assertSameKind, markFounding, readNote, removeNote } from "./notes.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
-import type { Service } from "./serve.ts";
+import type { MemberCredentials } from "../transport/tcp.ts";
+import type { Renew, Service } from "./serve.ts";
 
 /** Events of the member of a data folder. Processes that do not run it get them a little later, and can miss short states. */
 export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "members"> {
@@ -50,7 +51,9 @@ export class Supervisor {
   isHere = false;
   /** The reason why this process no longer runs a member. */
   failure: RaftError | undefined;
-  readonly #settings: Settings;
+  #settings: Settings;
+  /** Set while this process runs the member. */
+  #renew: Renew | undefined;
   readonly #folder: string | undefined;
   readonly #service: Service;
   readonly #serve: (settings: Settings, service: Service) => Promise<void>;
@@ -68,11 +71,22 @@ export class Supervisor {
     this.#settings = settings;
     this.#folder = typeof settings.data === "string" ? settings.data : undefined;
     this.#serve = serve;
-    this.#service = { signal: this.#closing.signal, logger, onNote: (note) => this.#onNote(note) };
+    this.#service = {
+      signal: this.#closing.signal,
+      logger,
+      onNote: (note) => this.#onNote(note),
+      onRenewable: (renew) => (this.#renew = renew),
+    };
     const started = new Promise<Note>((resolve) => (this.#onStarted = resolve));
     const running = this.#run();
     this.started = Promise.race([started, running.then(() => started)]);
     this.#ended = running.catch((error: unknown) => this.#onFailure(error));
+  }
+
+  /** Passes valid credentials to the member if it runs in this process, and keeps them for later starts. */
+  async renew(credentials: MemberCredentials): Promise<void> {
+    this.#settings = { ...this.#settings, tcp: { ...this.#settings.tcp, ...credentials } };
+    await this.#renew?.(credentials);
   }
 
   /** Resolves when the member has stopped and the folder is free. */
@@ -149,6 +163,7 @@ export class Supervisor {
       if (!this.#closing.signal.aborted) await this.#serve(this.#settings, this.#service);
     } finally {
       this.isHere = false;
+      this.#renew = undefined;
       this.#onNote(undefined);
       if (folder !== undefined) await removeNote(folder).catch(() => undefined);
     }

@@ -5,6 +5,7 @@ import { parentPort, workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { serve } from "./serve.ts";
+import type { Renew } from "./serve.ts";
 import type { Order, Report, ThreadData } from "./threads.ts";
 
 /** Maximum numbers of log lines and of notes that wait until the service has read the last reports. The oldest are dropped. */
@@ -17,6 +18,7 @@ const notes: Report[] = [];
 let dropped = 0;
 let isUnread = false;
 let hasStarted = false;
+let renew: Renew | undefined;
 
 /** A port has no limit of its own, so only one message is in flight. */
 function send(): void {
@@ -37,6 +39,10 @@ function log(level: keyof Logger, text: string): void {
 
 parentPort?.on("message", (order: Order) => {
   if (order === "stop") return stopping.abort();
+  if (order !== "read") {
+    void renew?.(order.credentials);
+    return order.done.close();
+  }
   isUnread = false;
   send();
 });
@@ -56,6 +62,7 @@ try {
       warn: (text) => log("warn", text),
       error: (text) => log("error", text),
     },
+    onRenewable: (given) => (renew = given),
     onNote: (note) => {
       hasStarted = true;
       if (notes.push({ type: "note", note }) > MAX_NOTES) notes.shift();

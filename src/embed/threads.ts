@@ -3,12 +3,14 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { Worker, workerData } from "node:worker_threads";
+import { MessageChannel, Worker, workerData } from "node:worker_threads";
+import type { MessagePort } from "node:worker_threads";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
+import type { MemberCredentials } from "../transport/tcp.ts";
 import { isObject } from "../util/check-options.ts";
 import { onAbort } from "../util/scope.ts";
 import type { Note } from "./notes.ts";
@@ -23,8 +25,9 @@ export interface ThreadData {
   readonly tsx: string | undefined;
 }
 
-/** A message to the thread. `"read"` allows it to send the next list of reports. */
-export type Order = "read" | "stop";
+/** A message to the thread. `"read"` allows it to send the next list of reports. It closes `done` when it uses the credentials. */
+export type Order =
+  "read" | "stop" | { readonly credentials: MemberCredentials; readonly done: MessagePort };
 
 export type Report =
   | { readonly type: "log"; readonly level: keyof Logger; readonly text: string }
@@ -73,7 +76,15 @@ export async function serveInThread(settings: Settings, service: Service): Promi
     order("stop");
     timer = systemClock.setTimer(STOP_WITHIN_MS, () => void thread.terminate());
   });
-  const exitCode = await new Promise<number>((resolve) => thread.once("exit", resolve));
+  const exited = new Promise<number>((resolve) => thread.once("exit", resolve));
+  service.onRenewable(async (credentials) => {
+    const { port1: answer, port2: done } = new MessageChannel();
+    const closed = new Promise((resolve) => answer.once("close", resolve));
+    thread.postMessage({ credentials, done } satisfies Order, [done]);
+    await Promise.race([closed, exited]);
+    answer.close();
+  });
+  const exitCode = await exited;
   ignore();
   timer?.cancel();
   if (failure !== undefined) throw failure;

@@ -100,6 +100,11 @@ export class Metrics {
     "quorate_snapshots_total",
     "Snapshots that the member has taken, or has restored from another member.",
   );
+  readonly #certificateEnd = new Metric(
+    "gauge",
+    "quorate_certificate_expiry_timestamp_seconds",
+    "Time at which the certificate of the member or of its authority expires, in seconds since 1970.",
+  );
   readonly #retries = new Metric(
     "counter",
     "quorate_client_retries_total",
@@ -142,6 +147,8 @@ export class Metrics {
       this.#clocksAgree.set({ member }, Number(isAgreed));
     },
     "quorate:snapshot": ({ member, type }) => this.#snapshots.add({ member, type }),
+    "quorate:certificate": ({ member, endsAt }) =>
+      this.#certificateEnd.set({ member }, endsAt / 1000),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
   };
@@ -169,6 +176,7 @@ export class Metrics {
       this.#clockError,
       this.#clocksAgree,
       this.#snapshots,
+      this.#certificateEnd,
       this.#retries,
       this.#disconnects,
     ].join("");

@@ -1,19 +1,22 @@
-/** Opens TCP connections. With TLS, the certificate of the other side must be signed by our authority. */
+/** Opens TCP connections. With credentials, the other side must prove the secret, or show a certificate of our authority. */
 
 import { lookup, type LookupAddress, type LookupOptions } from "node:dns";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { connect as connectTls, type SecureContext } from "node:tls";
+import { connect as connectTls, type TLSSocket } from "node:tls";
 import { onAbort } from "../util/scope.ts";
 import { parseAddress } from "../util/address.ts";
-import { messageOf, RaftError } from "../errors.ts";
+import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { FrameSocket } from "./frame-socket.ts";
 import { connectAborted } from "./peers.ts";
+import type { Security, Way } from "./security.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./tcp-limits.ts";
 
 export interface DialOptions {
-  readonly tls: SecureContext | undefined;
+  readonly security: Security;
+  /** The name of the member that dials. A client has none. */
+  readonly name?: string;
   readonly clock: Clock;
   /** Aborting it at any time closes the connection. */
   readonly controller: AbortController;
@@ -36,11 +39,11 @@ export function abortWith(
 
 /**
  * Connects to `address` and returns the result of `greet`, which performs the handshake. Rejects with
- * `RAFT_CONNECTION_LOST`, the reason of `controller`, or the error of `greet`, and closes the connection then.
+ * `RAFT_CONNECTION_LOST`, `RAFT_HANDSHAKE_REFUSED`, the reason of `controller`, or the error of `greet`, and closes the connection then.
  */
 export async function dial<Result>(
   address: string,
-  { tls, clock, controller, onProgress = () => undefined }: DialOptions,
+  { security, name, clock, controller, onProgress = () => undefined }: DialOptions,
   greet: (socket: FrameSocket) => Promise<Result>,
 ): Promise<Result> {
   const { signal } = controller;
@@ -49,7 +52,9 @@ export async function dial<Result>(
     controller.abort(new RaftError("RAFT_CONNECTION_LOST", late)),
   );
   try {
-    const socket = new FrameSocket(await openSocket(address, tls, signal, onProgress));
+    const socket = await openAny(security.waysToDial(name), (way) =>
+      openSocket(address, way, signal, onProgress),
+    );
     const close = (): void => socket.close(signal.reason);
     signal.addEventListener("abort", close, { once: true });
     if (signal.aborted) close();
@@ -62,35 +67,70 @@ export async function dial<Result>(
   }
 }
 
+/** During a change of the secret, the other side may not have the first of two secrets yet. */
+async function openAny(
+  ways: readonly Way[],
+  open: (way: Way) => Promise<FrameSocket>,
+): Promise<FrameSocket> {
+  let refusal: unknown;
+  for (const way of ways) {
+    try {
+      return await open(way);
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_HANDSHAKE_REFUSED")) throw error;
+      refusal = error;
+    }
+  }
+  throw refusal;
+}
+
 async function openSocket(
   address: string,
-  tls: SecureContext | undefined,
+  { kind, options, prove }: Way,
   signal: AbortSignal,
   onProgress: () => void,
-): Promise<Socket> {
+): Promise<FrameSocket> {
   signal.throwIfAborted();
   const target = { ...parseAddress(address), lookup: lookUpOnce };
-  const socket =
-    tls === undefined
-      ? connect(target)
-      : // The handshake compares the name in the certificate with that of the member, which is not known here.
-        connectTls({ ...target, secureContext: tls, checkServerIdentity: () => undefined });
+  const socket = kind === "plain" ? connect(target) : connectTls({ ...options, ...target });
   // `once` listens for errors only until it settles.
   socket.on("error", () => undefined);
   socket.once("connect", onProgress);
   socket.once("secureConnect", onProgress);
   try {
-    await once(socket, tls === undefined ? "connect" : "secureConnect", { signal });
-    return socket;
+    await once(socket, kind === "plain" ? "connect" : "secureConnect", { signal });
+    return new FrameSocket(socket, prove(socket));
   } catch (cause) {
     socket.destroy();
     signal.throwIfAborted();
-    // A server without TLS closes the connection when it receives a TLS handshake.
-    const isHangUp = cause instanceof Error && "code" in cause && cause.code === "ECONNRESET";
-    const hint = tls !== undefined && isHangUp ? ": does it speak TLS?" : "";
-    const problem = `cannot connect to ${address}: ${messageOf(cause)}${hint}`;
-    throw new RaftError("RAFT_CONNECTION_LOST", problem, { cause });
+    throw failureOf(address, kind, socket, cause);
   }
+}
+
+function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: unknown): RaftError {
+  const code = cause instanceof Error && "code" in cause ? String(cause.code) : "";
+  const text = `cannot connect to ${address}`;
+  if (
+    kind === "secret" &&
+    (Boolean((socket as TLSSocket).authorizationError) || isRaftError(cause))
+  )
+    return new RaftError(
+      "RAFT_HANDSHAKE_REFUSED",
+      `${text}: it shows a certificate instead of proving the secret`,
+    );
+  if (kind === "secret" && /^ERR_SSL_.*ALERT/.test(code))
+    return new RaftError(
+      "RAFT_HANDSHAKE_REFUSED",
+      `${text}: it does not accept this secret or token`,
+    );
+  // A server without TLS closes the connection when it receives a TLS handshake.
+  const hints = {
+    plain: "",
+    secret: ": does it have a secret?",
+    certificate: ": does it speak TLS?",
+  };
+  const hint = code === "ECONNRESET" ? hints[kind] : "";
+  return new RaftError("RAFT_CONNECTION_LOST", `${text}: ${messageOf(cause)}${hint}`, { cause });
 }
 
 type LookupCallback = (

@@ -14,8 +14,8 @@ import { formatAddress } from "../util/address.ts";
 import { messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { type Frame, FrameParser } from "./frame.ts";
-import { callerIn } from "./tls.ts";
-import type { Caller, ConnectionHandler } from "../interfaces/transport.ts";
+import { unproven, type Proof } from "./security.ts";
+import type { ConnectionHandler } from "../interfaces/transport.ts";
 
 /** Idle time after which the operating system checks whether the other side still exists (TCP keep-alive). */
 const KEEP_ALIVE_MS = 30_000;
@@ -44,7 +44,7 @@ export interface FrameSocketLimits {
 
 export class FrameSocket {
   readonly remote: string;
-  readonly caller: Caller;
+  readonly proof: Proof;
   readonly #socket: Socket;
   readonly #parser: FrameParser;
   readonly #queue: SendQueue;
@@ -56,13 +56,12 @@ export class FrameSocket {
   #closed: { readonly error: Error | undefined } | undefined;
 
   /** Takes over a connected socket. Until `limit` is called, the limits of the handshake apply. */
-  constructor(socket: Socket) {
+  constructor(socket: Socket, proof: Proof = unproven(socket)) {
     this.remote = formatAddress({
       host: socket.remoteAddress ?? "unknown",
       port: socket.remotePort ?? 0,
     });
-    const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
-    this.caller = certificate ? callerIn(certificate) : { name: this.remote, role: "member" };
+    this.proof = proof;
     this.#socket = socket;
     this.#parser = new FrameParser(MAX_HANDSHAKE_BYTES);
     this.#queue = new SendQueue({ maxBytes: 2 * MAX_HANDSHAKE_BYTES, maxFrames: 2 });
@@ -99,14 +98,6 @@ export class FrameSocket {
 
   get isEncrypted(): boolean {
     return this.#socket instanceof TLSSocket;
-  }
-
-  /** Whether the other side may use the name `name`: with TLS only if its certificate contains it, otherwise always. */
-  proves(name: string): boolean {
-    if (!(this.#socket instanceof TLSSocket)) return true;
-    // `checkHost` ignores case, but the names of members are case-sensitive. It returns the matching name from the certificate.
-    const certificate = this.#socket.getPeerX509Certificate();
-    return certificate?.checkHost(name, { wildcards: false }) === name;
   }
 
   /** Sends a frame. Never throws. If the queue is full, it drops this frame or others. */

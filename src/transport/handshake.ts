@@ -25,6 +25,7 @@ import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
 import type { Introduced, TcpContext } from "./peer-link.ts";
 import { nameIn, wrongCluster } from "./peers.ts";
+import { wrongNode } from "./security.ts";
 import { KEEP_ALIVE_MS } from "./tcp-limits.ts";
 
 const MAGIC = "quorate";
@@ -93,13 +94,15 @@ export async function answerHandshake(
   }
   const introduced = role === "peer" ? introducedBy(identity) : undefined;
   const name = introduced?.peer.name ?? "a client";
+  const withdrawn = socket.proof.checkClient(socket.proof.caller.name);
+  if (withdrawn !== undefined) return refuse(socket, name, withdrawn);
   if (clusterId !== context.clusterId && !(role === "client" && clusterId === "")) {
     return refuse(socket, name, wrongCluster(context, clusterId));
   }
   if (introduced !== undefined) {
     const refusal =
       expected === context.name
-        ? (checkCertificate(socket, name) ??
+        ? (socket.proof.checkMember(name) ??
           (await checkCopy(introduced)) ??
           context.handler.admitPeer(introduced.peer))
         : wrongNode(
@@ -151,7 +154,7 @@ export async function greetAs(
   socket.send(message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID())));
   const answer = await answerTo(socket);
   const refusal =
-    answer.type === "refused" ? answer.refusal : checkCertificate(socket, answer.peer.name);
+    answer.type === "refused" ? answer.refusal : socket.proof.checkMember(answer.peer.name);
   if (answer.type === "peer" && refusal === undefined) return answer;
   throw new RaftError(
     refusal?.code ?? "RAFT_HANDSHAKE_REFUSED",
@@ -168,7 +171,9 @@ async function answerTo(socket: FrameSocket): Promise<Answer> {
     return parseAnswer(await socket.nextFrame());
   } catch (error) {
     if (!isRaftError(error, "RAFT_CONNECTION_LOST")) throw error;
-    const hint = socket.isEncrypted ? "does it accept this certificate" : "does it want TLS";
+    const hint = socket.isEncrypted
+      ? "does it accept this certificate"
+      : "does it want a secret or a certificate";
     const text = `${error.message} before it answered: ${hint}?`;
     throw new RaftError("RAFT_CONNECTION_LOST", text, { cause: error });
   }
@@ -179,16 +184,7 @@ function checkPeer(
   { handler }: TcpContext,
   peer: PeerIdentity,
 ): PeerRefusal | undefined {
-  return checkCertificate(socket, peer.name) ?? handler.admitPeer(peer);
-}
-
-function checkCertificate(socket: FrameSocket, name: string): PeerRefusal | undefined {
-  if (socket.proves(name)) return undefined;
-  return wrongNode(`the certificate does not contain the name ${name}`);
-}
-
-function wrongNode(reason: string): PeerRefusal {
-  return { code: "RAFT_WRONG_NODE", reason };
+  return socket.proof.checkMember(peer.name) ?? handler.admitPeer(peer);
 }
 
 /** Sends the reason to the other side. */

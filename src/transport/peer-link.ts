@@ -4,13 +4,13 @@
  * minutes.
  */
 
-import type { SecureContext } from "node:tls";
 import { RaftError } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { FRAME_HEADER_BYTES, frameOf } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import type { LogOnce } from "./peers.ts";
 import { decodeMessage, encodeMessage, isBulk } from "./messages.ts";
+import type { Security } from "./security.ts";
 import { KEEP_ALIVE_MS, PEER_LIMITS } from "./tcp-limits.ts";
 import type {
   PeerIdentity,
@@ -22,7 +22,7 @@ import type {
 /** A started `TcpTransport`, as its connections see it. */
 export interface TcpContext extends TransportContext {
   readonly handler: TransportHandler;
-  readonly tls: SecureContext | undefined;
+  readonly security: Security;
   readonly log: LogOnce;
   /** Random id of this start of the member. */
   readonly run: string;

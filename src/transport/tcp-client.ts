@@ -1,33 +1,29 @@
 /** Connects clients to members over TCP. Both sides use the same implementation of `Connection`. */
 
-import type { SecureContext } from "node:tls";
 import { RaftError } from "../errors.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { checkOptions, hasMethods, identifier, type Rules } from "../util/check-options.ts";
 import { abortWith, dial } from "./dial.ts";
 import { greetAs } from "./handshake.ts";
-import { secureContextFrom, tlsRule } from "./tls.ts";
-import type { TlsOptions } from "./tls.ts";
+import { credentialRules, Security, type Credentials } from "./security.ts";
 import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { CLIENT_LIMITS } from "./tcp-limits.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
-export interface TcpClientLinkOptions {
+export interface TcpClientLinkOptions extends Credentials {
   readonly clock?: Clock | undefined;
   /** Refuses to connect to members of other clusters. By default every cluster is accepted. */
   readonly clusterId?: string | undefined;
-  /** Connects with TLS and shows this certificate. The member's certificate must contain the member's name. */
-  readonly tls?: TlsOptions | undefined;
 }
 
 const rules: Rules<keyof TcpClientLinkOptions> = {
   clock: hasMethods(...clockMethods),
   // In a handshake, an empty id stands for any cluster, so it is refused here.
   clusterId: identifier,
-  tls: tlsRule,
+  ...credentialRules,
 };
 
 /**
@@ -36,7 +32,7 @@ const rules: Rules<keyof TcpClientLinkOptions> = {
  */
 export class TcpClientLink implements ClientLink {
   readonly #options: TcpClientLinkOptions & { readonly clock: Clock };
-  readonly #tls: SecureContext | undefined;
+  readonly #security: Security;
   /** One controller for each connection that is open or being opened. */
   readonly #open = new Set<AbortController>();
   #closed = false;
@@ -44,7 +40,15 @@ export class TcpClientLink implements ClientLink {
   constructor(options: TcpClientLinkOptions = {}) {
     checkOptions(options, rules);
     this.#options = { ...options, clock: options.clock ?? systemClock };
-    this.#tls = options.tls && secureContextFrom(options.tls);
+    this.#security = new Security(options, "client");
+  }
+
+  /**
+   * Replaces the secret, the token or the certificates. Connections that rely on a secret or an authority that is no longer listed end,
+   * and the client connects again. Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: Credentials): void {
+    this.#security.update(changes);
   }
 
   /**
@@ -64,7 +68,7 @@ export class TcpClientLink implements ClientLink {
     const detach = abortWith(signal, opening, address);
     try {
       const onProgress = (): void => handler.onProgress?.();
-      const options = { tls: this.#tls, clock, controller: opening, onProgress };
+      const options = { security: this.#security, clock, controller: opening, onProgress };
       const connection = await dial(address, options, async (socket) => {
         await greetAs("client", socket, address, this.#options.clusterId ?? "");
         return new TcpConnection(socket, clock);
@@ -138,7 +142,7 @@ export class TcpConnection implements Connection {
   }
 
   get caller(): Caller {
-    return this.#socket.caller;
+    return this.#socket.proof.caller;
   }
 
   get bufferedBytes(): number {

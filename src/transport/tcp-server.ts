@@ -4,20 +4,20 @@
  */
 
 import { createServer, type Server, type Socket } from "node:net";
-import { createServer as createTlsServer, type TLSSocket } from "node:tls";
+import { createServer as createTlsServer, Server as TlsServer, type TLSSocket } from "node:tls";
 import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
 import { formatAddress, type Address } from "../util/address.ts";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./tcp-limits.ts";
-import { secureContextOptions, type TlsOptions } from "./tls.ts";
+import type { Security } from "./security.ts";
 
 /** Maximum number of failed handshakes that are logged in a minute. Strangers can cause any number of different errors. */
 const MAX_WARNINGS_PER_MINUTE = 20;
 
 export interface TcpServerOptions {
   readonly address: Address;
-  readonly tls: TlsOptions | undefined;
+  readonly security: Security;
   /** Maximum number of connections that have not completed the handshake. */
   readonly maxPending: number;
   readonly clock: Clock;
@@ -42,7 +42,8 @@ export class TcpServer {
 
   constructor(options: TcpServerOptions) {
     this.#options = options;
-    const { tls, clock, maxPending } = options;
+    const { security, clock, maxPending } = options;
+    const tls = security.serverOptions();
     this.#room = new WaitingRoom({
       clock,
       size: maxPending,
@@ -54,14 +55,7 @@ export class TcpServer {
           ? this.#warn(host, `no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`)
           : this.#warn(host, "too many connections without a handshake: the oldest are closed"),
     });
-    this.#server =
-      tls === undefined
-        ? createServer()
-        : createTlsServer({
-            ...secureContextOptions(tls),
-            requestCert: true,
-            rejectUnauthorized: true,
-          });
+    this.#server = tls === undefined ? createServer() : createTlsServer(tls);
     this.#server.on("connection", (socket: Socket) => {
       this.#admit(socket);
       if (tls === undefined && !socket.destroyed) void this.#serve(socket);
@@ -71,7 +65,10 @@ export class TcpServer {
       // A connection that just ends is a check of the port, or was closed by the waiting room.
       const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
       if (!hasEnded)
-        this.#warn(socket.remoteAddress ?? "unknown", `TLS failed: ${tlsReason(error, socket)}`);
+        this.#warn(
+          socket.remoteAddress ?? "unknown",
+          `TLS failed: ${security.failureOf(socket) ?? tlsReason(error, socket)}`,
+        );
       socket.destroy();
     });
   }
@@ -98,6 +95,15 @@ export class TcpServer {
       });
     });
     return this.#listening;
+  }
+
+  /** Uses the current certificates from now on. Secrets need no call, because each handshake asks for them. */
+  renewCertificates(): void {
+    const tls = this.#options.security.serverOptions();
+    if (tls === undefined || !(this.#server instanceof TlsServer)) return;
+    this.#server.setSecureContext(tls);
+    // Handshakes that have begun still trust the former authorities.
+    this.#room.clear();
   }
 
   /** Stops listening and destroys all accepted sockets. Resolves when the port is free. */

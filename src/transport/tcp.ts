@@ -1,5 +1,5 @@
 /**
- * The TCP transport, optionally with mutual TLS. Peers and clients connect to the same port.
+ * The TCP transport, optionally with a secret or with certificates. Peers and clients connect to the same port.
  *
  * Every member dials every other one, so two members have two connections. A single one would need a rule that decides which
  * of them dials, and could leave both sides waiting for each other. With two, each side also notices and logs by itself if
@@ -16,7 +16,6 @@
 
 import { randomUUID } from "node:crypto";
 import type { Socket } from "node:net";
-import type { SecureContext } from "node:tls";
 import { isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
@@ -32,7 +31,11 @@ import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
 import { TcpConnection } from "./tcp-client.ts";
 import { type ConnectionLimits, connectionLimits } from "../util/ports.ts";
 import { TcpPeer } from "./tcp-peer.ts";
-import { secureContextFrom, tlsRule, type TlsOptions } from "./tls.ts";
+import { memberCredentialRules, Security } from "./security.ts";
+import type { Credentials, MemberCredentials } from "./security.ts";
+import { expiryOf, type TlsOptions } from "./tls.ts";
+import type { Timer } from "../interfaces/clock.ts";
+import { certificateChannel } from "../util/channels.ts";
 import type {
   Peer,
   PeerIdentity,
@@ -45,21 +48,17 @@ import type {
 import { Scope } from "../util/scope.ts";
 
 export { TcpClientLink, type TcpClientLinkOptions } from "./tcp-client.ts";
-export type { TlsOptions };
-
-/** The means by which one side proves who it is. */
-export type Credentials = Pick<TcpTransportOptions, "tls">;
+export { createSecret, createToken } from "./secret.ts";
+export type { Credentials, MemberCredentials, TlsOptions };
 
 /** Options of a `TcpTransport`. All of them are optional. */
-export interface TcpTransportOptions {
+export interface TcpTransportOptions extends MemberCredentials {
   /**
    * Address to listen on, as `host:port`. Default: the address of this member in the options of the node. With port 0 the
    * system chooses a port, see `TcpTransport.address`.
    */
   readonly listen?: string | undefined;
-  /** Certificate of this member. With it, all peers and clients need a certificate of the same authority. */
-  readonly tls?: TlsOptions | undefined;
-  /** Allows listening without TLS on an address that other machines can reach. Default `false`. */
+  /** Allows listening without a secret or certificates on an address that other machines can reach. Default `false`. */
   readonly insecure?: boolean | undefined;
   /**
    * Maximum number of client connections. Default 1000. Clients may also use at most half of the files that the process may open
@@ -72,9 +71,12 @@ export interface TcpTransportOptions {
 /** Maximum time in milliseconds to find out whether the former process of a member still runs. The new one waits meanwhile. */
 const ORIGINAL_TIMEOUT_MS = 1000;
 
+/** Interval in milliseconds at which the end of the certificate is reported. */
+const EXPIRY_INTERVAL_MS = 60_000;
+
 const rules: Rules<keyof TcpTransportOptions> = {
   listen: hostAndPort,
-  tls: tlsRule,
+  ...memberCredentialRules,
   insecure: trueOrFalse,
   maxClients: integer(1),
 };
@@ -84,12 +86,13 @@ const rules: Rules<keyof TcpTransportOptions> = {
  * a node.
  *
  * ```ts
- * const transport = new TcpTransport({ tls: { cert, key, ca } });
+ * const transport = new TcpTransport({ secret });
  * ```
  */
 export class TcpTransport implements Transport {
   readonly #options: TcpTransportOptions;
-  readonly #tls: SecureContext | undefined;
+  readonly #security: Security;
+  #expiryTimer: Timer | undefined;
   #server: TcpServer | undefined;
   /** Set as soon as the server listens. */
   #context: TcpContext | undefined;
@@ -108,7 +111,7 @@ export class TcpTransport implements Transport {
   constructor(options: TcpTransportOptions = {}) {
     checkOptions(options, rules);
     this.#options = options;
-    this.#tls = options.tls && secureContextFrom(options.tls);
+    this.#security = new Security(options, "member");
   }
 
   /** The address as `host:port`, or `undefined` before the transport has started. */
@@ -116,7 +119,7 @@ export class TcpTransport implements Transport {
     return this.#server?.address;
   }
 
-  /** Also rejects with `RAFT_INSECURE` if other machines could connect without TLS. */
+  /** Also rejects with `RAFT_INSECURE` if other machines could connect without credentials. */
   async start(context: TransportContext, handler: TransportHandler): Promise<void> {
     if (this.#server !== undefined || this.#closed !== undefined) {
       throw new RaftError(
@@ -124,20 +127,21 @@ export class TcpTransport implements Transport {
         "this transport was already started or closed: create a new one for each start of a node",
       );
     }
-    const { listen = context.address, tls, insecure } = this.#options;
+    const { listen = context.address, insecure } = this.#options;
+    const security = this.#security;
     const address = parseAddress(listen);
-    if (tls === undefined && insecure !== true && !isLoopback(address.host)) {
+    if (security.serverOptions() === undefined && insecure !== true && !isLoopback(address.host)) {
       throw new RaftError(
         "RAFT_INSECURE",
-        `without TLS, everyone who can reach ${listen} can read all commands, vote, and write to the log: ` +
-          "use TLS, listen on a loopback address, or set the option insecure if the network is protected by other means",
+        `without a secret, everyone who can reach ${listen} can read all commands, vote, and write to the log: ` +
+          'create one with "quorate secret" and set QUORATE_SECRET on all members, use certificates, or set the option insecure if the network is protected by other means',
       );
     }
     const log = new LogOnce(context.logger);
-    const ours: TcpContext = { ...context, handler, tls: this.#tls, log, run: randomUUID() };
+    const ours: TcpContext = { ...context, handler, security, log, run: randomUUID() };
     this.#server = new TcpServer({
       address,
-      tls,
+      security,
       maxPending: this.#limits.pending,
       clock: context.clock,
       onSocket: (socket, keep) => this.#accept(socket, ours, keep),
@@ -145,7 +149,48 @@ export class TcpTransport implements Transport {
     });
     await this.#server.listen();
     this.#context = ours;
+    this.#reportExpiry();
     this.#dialPeers();
+  }
+
+  /**
+   * Replaces the secrets, the certificates or the revoked names. Parts that are left out stay as they are. The connections of revoked names
+   * and of removed secrets end at once. If an authority is removed, all connections end, and those with a valid certificate come back.
+   * Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: MemberCredentials): void {
+    this.#security.update(changes, this.#context?.name);
+    if (changes.tls !== undefined) this.#server?.renewCertificates();
+    const { credentials, lagging } = this.#security;
+    const hint =
+      lagging.length === 0
+        ? ""
+        : `; tokens of the second secret are still used by ${lagging.join(", ")}`;
+    this.#context?.logger.info(
+      `has loaded its credentials; revoked names: ${credentials.revoked?.length}${hint}`,
+    );
+    this.#reportExpiry();
+  }
+
+  /** Publishes the end of the certificate now and at intervals, and warns once a day when it is near. */
+  #reportExpiry(): void {
+    const { tls } = this.#security.credentials;
+    if (tls === undefined || this.#context === undefined || this.#closed !== undefined) return;
+    const { clock, log, name } = this.#context;
+    const { endsAt, warnAt } = expiryOf(tls);
+    if (certificateChannel.hasSubscribers) certificateChannel.publish({ member: name, endsAt });
+    const now = clock.wallTime();
+    if (now >= warnAt) {
+      const days = Math.ceil((endsAt - now) / 86_400_000);
+      const when =
+        now >= endsAt ? "has expired" : `expires within ${days} ${days === 1 ? "day" : "days"}`;
+      log.warn(
+        "certificate",
+        `the certificate of this member or of its authority ${when}, at ${new Date(endsAt).toISOString()}: renew it`,
+      );
+    }
+    this.#expiryTimer?.cancel();
+    this.#expiryTimer = clock.setTimer(EXPIRY_INTERVAL_MS, () => this.#reportExpiry());
   }
 
   setPeers(peers: readonly Peer[]): void {
@@ -185,6 +230,7 @@ export class TcpTransport implements Transport {
   }
 
   async #close(): Promise<void> {
+    this.#expiryTimer?.cancel();
     for (const peer of this.#peers.values()) peer.close();
     for (const link of this.#accepted.values()) link.close();
     for (const client of this.#clients.keys()) client.close();
@@ -228,7 +274,7 @@ export class TcpTransport implements Transport {
 
   /** Performs the handshake of an accepted socket. Calls `keep` if it belongs to a peer or a client. */
   async #accept(accepted: Socket, context: TcpContext, keep: () => void): Promise<void> {
-    const socket = new FrameSocket(accepted);
+    const socket = new FrameSocket(accepted, context.security.accept(accepted));
     const result = await answerHandshake(socket, context, (peer) => this.#checkCopy(peer, context));
     if (socket.isClosed || this.#closed !== undefined) return;
     if (result.type === "peer") {

@@ -3,7 +3,7 @@
  * certificate is that of the member and not a host name, so a member can run on any host.
  */
 
-import type { X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { messageOf, RaftError } from "../errors.ts";
 import type { Caller } from "../interfaces/transport.ts";
@@ -50,10 +50,51 @@ export function secureContextFrom(options: TlsOptions): SecureContext {
   try {
     return createSecureContext(secureContextOptions(options));
   } catch (cause) {
-    throw new RaftError(
-      "RAFT_INVALID_OPTION",
-      `the certificates in tls cannot be used: ${messageOf(cause)}`,
-      { cause },
-    );
+    throw unusable(cause);
   }
+}
+
+/** Returns whether the certificate contains the name of a member. */
+export function hasName(certificate: X509Certificate, name: string): boolean {
+  // `checkHost` ignores case, but the names of members are case-sensitive. It returns the matching name from the certificate.
+  return !name.includes("\0") && certificate.checkHost(name, { wildcards: false }) === name;
+}
+
+/** Returns all certificates in a PEM text. Throws `RAFT_INVALID_OPTION` if one is damaged. */
+export function certificatesIn(text: string | Buffer): readonly X509Certificate[] {
+  const blocks = String(text).match(
+    /-----BEGIN [\w ]*CERTIFICATE-----[^-]*(?:-----END [\w ]+-----)?/g,
+  );
+  try {
+    return (blocks ?? []).map((block) => new X509Certificate(block));
+  } catch (cause) {
+    throw unusable(cause);
+  }
+}
+
+/**
+ * Returns the time at which others begin to refuse the certificate, in milliseconds since 1970, and the time from which a warning is due:
+ * 30 days earlier, or for a short-lived certificate after four fifths of its life. The end of its authority counts, too.
+ */
+export function expiryOf({ cert, ca }: TlsOptions): {
+  readonly endsAt: number;
+  readonly warnAt: number;
+} {
+  const chain = certificatesIn(cert);
+  const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+  const byEnd = (a: X509Certificate, b: X509Certificate): number => endOf(a) - endOf(b);
+  // A renewed authority can be listed next to its former certificate.
+  const issuers = certificatesIn(ca).filter((authority) => chain.at(-1)?.checkIssued(authority));
+  const [first] = [...chain, ...issuers.toSorted(byEnd).slice(-1)].toSorted(byEnd);
+  if (first === undefined) return { endsAt: Infinity, warnAt: Infinity };
+  const endsAt = endOf(first);
+  return {
+    endsAt,
+    warnAt: endsAt - Math.min(30 * 86_400_000, (endsAt - Date.parse(first.validFrom)) / 5),
+  };
+}
+
+function unusable(cause: unknown): RaftError {
+  const problem = `the certificates in tls cannot be used: ${messageOf(cause)}`;
+  return new RaftError("RAFT_INVALID_OPTION", problem, { cause });
 }

@@ -53,6 +53,8 @@ export interface MonitoringEvents {
     readonly type: "taken" | "restored";
     readonly index: LogIndex;
   };
+  /** The end of a member's certificate or of its authority, in milliseconds since 1970. Reported when it is loaded, and once a minute. */
+  readonly "quorate:certificate": { readonly member: string; readonly endsAt: number };
   /** A client tries another member after an error with this code, or waits because a member was busy. */
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
@@ -71,5 +73,7 @@ export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync")
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");
 export const clockChannel: EventChannel<"quorate:clock"> = channel("quorate:clock");
 export const snapshotChannel: EventChannel<"quorate:snapshot"> = channel("quorate:snapshot");
+export const certificateChannel: EventChannel<"quorate:certificate"> =
+  channel("quorate:certificate");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");
 export const disconnectChannel: EventChannel<"quorate:disconnect"> = channel("quorate:disconnect");

@@ -126,7 +126,7 @@ describe("the documented commands for machines", () => {
       expect(await execute("quorate kv get greeting")).toBe("hello\n");
       await stop("n1");
       wipe("n1");
-      expect(await execute(documented("restore"))).toContain("or --insecure, as before");
+      expect(await execute(documented("restore"))).toContain("or the certificates, as before");
       await launch("n1", "124");
       expect(await execute("quorate kv get greeting")).toBe("hello\n");
       expect([...tasks.keys()]).toEqual([]);

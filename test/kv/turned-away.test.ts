@@ -100,7 +100,7 @@ describe("reasons that a timeout error names", () => {
     const node = await TestNode.start("n1", { tls: certificate("n1") });
     const error = await failedWrite(node.address, { timeoutMs: 300 });
     expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
-    expect(error.message).toMatch(/does it want TLS\?$/);
+    expect(error.message).toMatch(/does it want a secret or a certificate\?$/);
   });
 
   test("the timeout error says that the node may not support TLS", async () => {

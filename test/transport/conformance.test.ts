@@ -3,7 +3,12 @@ import { systemClock } from "../../src/interfaces/clock.ts";
 import { transportConformance } from "../../src/testing/transport-conformance.ts";
 import type { TransportHarness } from "../../src/testing/transport-conformance.ts";
 import { MemoryNetwork, MemoryTransport } from "../../src/transport/memory.ts";
-import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
+import {
+  createSecret,
+  TcpClientLink,
+  TcpTransport,
+  type Credentials,
+} from "../../src/transport/tcp.ts";
 import type { Transport } from "../../src/interfaces/transport.ts";
 import { certificate } from "./fixtures.ts";
 
@@ -19,22 +24,23 @@ function memory(): TransportHarness {
   };
 }
 
-function tcp(secure: boolean): TransportHarness {
-  const tls = (name: string): ReturnType<typeof certificate> | undefined =>
-    secure ? certificate(name) : undefined;
+const secret = createSecret();
+
+function tcp(credentialsOf: (name: string) => Credentials): TransportHarness {
   return {
     clock: systemClock,
-    transport: (name, address) => new TcpTransport({ listen: address, tls: tls(name) }),
+    transport: (name, address) => new TcpTransport({ listen: address, ...credentialsOf(name) }),
     addressOf: (transport: Transport) =>
       transport instanceof TcpTransport ? (transport.address ?? "not started") : "not TCP",
-    clientLink: () => new TcpClientLink({ clock: systemClock, tls: tls("client") }),
+    clientLink: () => new TcpClientLink({ clock: systemClock, ...credentialsOf("client") }),
   };
 }
 
 describe.each([
   ["memory", memory],
-  ["tcp", () => tcp(false)],
-  ["tcp with TLS", () => tcp(true)],
+  ["tcp", () => tcp(() => ({}))],
+  ["tcp with certificates", () => tcp((name) => ({ tls: certificate(name) }))],
+  ["tcp with a secret", () => tcp(() => ({ secret }))],
 ] as const)("conformance of the transport: %s", (_name, open) => {
   // eslint-disable-next-line vitest/expect-expect -- the checks assert by themselves
   test.each(transportConformance(open))("$name", (check) => check.run());

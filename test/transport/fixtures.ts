@@ -68,6 +68,7 @@ export interface NodeOptions {
   readonly store?: string;
   readonly maxClients?: number;
   readonly tls?: TlsOptions;
+  readonly secret?: string | readonly string[];
   readonly listen?: string;
   readonly insecure?: boolean;
   /** The address of the member. Default: a free port on loopback. */
@@ -100,11 +101,11 @@ export class TestNode {
 
   private constructor(
     name: string,
-    { store = "a", listen, insecure, tls, maxClients }: NodeOptions,
+    { store = "a", listen, insecure, tls, secret, maxClients }: NodeOptions,
   ) {
     this.name = name;
     this.id = `${name}/${store}`;
-    this.transport = new TcpTransport({ listen, insecure, tls, maxClients });
+    this.transport = new TcpTransport({ listen, insecure, tls, secret, maxClients });
     nodes.add(this);
   }
 

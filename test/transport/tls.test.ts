@@ -85,7 +85,7 @@ test("a member with TLS and a member without it cannot connect, and both log the
     n2.logger.warnings.until((text) => text.includes("n1")),
   ]);
   expect(plainClient).toMatch(
-    /(closed by the other side|lost: .*) before it answered: does it want TLS\?$/,
+    /(closed by the other side|lost: .*) before it answered: does it want a secret or a certificate\?$/,
   );
   expect(encryptedServer).toMatch(/TLS failed: wrong version number$/);
   expect(plainServer).toContain("the other side uses TLS, but this side does not");

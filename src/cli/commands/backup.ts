@@ -147,5 +147,5 @@ Next steps:
   1. Start it:           quorate node --id ${name} --peers ${name}=${address} --data ${folder}${options}
   2. Start new members:  quorate node --id ID --join ${address} --address HOST:PORT --data DIR${options}
   3. Add them:           quorate members add ID=HOST:PORT ... --endpoints ${address}
-Steps 1 and 2 also need the options for TLS, or --insecure, as before.`);
+Steps 1 and 2 also need the secret or the certificates, as before.`);
 }

@@ -15,7 +15,7 @@ import type {
   TransportHandler,
 } from "../../index.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
-import type { TcpTransportOptions } from "../../transport/tcp.ts";
+import type { MemberCredentials, TcpTransportOptions } from "../../transport/tcp.ts";
 import { callLibc, returnFreedMemory } from "../../util/libc.ts";
 import { lineLogger } from "../../util/line-logger.ts";
 import {
@@ -25,7 +25,9 @@ import {
   integerOption,
   peers,
   textOption,
-  tlsFrom,
+  contentOf,
+  credentialsFrom,
+  secretFileOption,
 } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
@@ -45,6 +47,8 @@ export interface NodeSettings extends MemberSettings {
   readonly health: string | undefined;
   readonly stopWithParent: boolean;
   readonly transport: TcpTransportOptions;
+  /** Reads the files of the credentials again. Throws `UsageError`. */
+  readonly readCredentials: () => MemberCredentials;
 }
 
 /** The connections of a member with its process. */
@@ -64,7 +68,7 @@ export function node(command: Command): void {
     .description(
       `Runs one member of a cluster until it receives SIGINT or SIGTERM. Start one on each machine, with the same --peers.
 The cluster is created as soon as all of them run for the first time. With --join, the member waits until an existing
-cluster adds it.`,
+cluster adds it. SIGHUP makes it read the files of its secret, its certificates and its revoked names again.`,
     )
     .usage(
       "--id <ID> --data <DIR> (--peers <LIST> | --join <LIST> --address <HOST:PORT>) [options]",
@@ -81,6 +85,7 @@ async function runProcess(settings: NodeSettings): Promise<void> {
   };
   try {
     const transport = new TcpTransport(settings.transport);
+    process.on("SIGHUP", () => reload(settings, transport));
     if (settings.stopWithParent) {
       separable = new SeparableTransport(transport);
       process.on("message", onMessage);
@@ -102,6 +107,16 @@ async function runProcess(settings: NodeSettings): Promise<void> {
     // The next signal ends the process at once. A listener for "disconnect" or "message" would keep it alive.
     for (const name of ["SIGINT", "SIGTERM", "disconnect"]) process.removeAllListeners(name);
     process.off("message", onMessage);
+  }
+}
+
+/** A member must survive a file that is missing or half written. */
+function reload({ member, readCredentials }: NodeSettings, transport: TcpTransport): void {
+  try {
+    transport.setCredentials(readCredentials());
+  } catch (error) {
+    const logger = lineLogger(member.id, (line) => void process.stderr.write(line));
+    logger.error(`keeps its former credentials: ${messageOf(error)}`);
   }
 }
 
@@ -139,10 +154,19 @@ function withOptions(command: Command) {
       "answer health checks over HTTP at this address, without TLS: GET /healthz while the process works, GET /readyz with 200 when this member is ready for clients, otherwise with 503, and GET /metrics for Prometheus",
     )
     .addOption(clusterIdOption())
+    .addOption(
+      secretFileOption(
+        'the secret of the cluster from "quorate secret", or with two during a change',
+      ),
+    )
+    .option(
+      "--revoked-file <FILE>",
+      "file with the names of tokens or certificates to refuse, one per line",
+    )
     .option("--tls-cert <FILE>", "for mutual TLS: certificate with the id of this member, as PEM")
     .option("--tls-key <FILE>", "its key")
     .option("--tls-ca <FILE>", "certificate of the authority for members and clients")
-    .option("--insecure", "allow other machines to connect without TLS");
+    .option("--insecure", "allow other machines to connect without a secret or certificates");
 }
 
 function withTuning(command: ReturnType<typeof withOptions>) {
@@ -217,6 +241,13 @@ export function declareSettings(command: Command): () => NodeSettings {
     const cluster = clusterFrom(id, flags);
     if (stopWithParent && !process.connected)
       throw new UsageError("--stop-with-parent needs a parent process with an IPC channel");
+    const readCredentials = (): MemberCredentials => ({
+      ...credentialsFrom(flags),
+      revoked: contentOf("revoked-file", flags.revokedFile)
+        ?.split("\n")
+        .map((line) => line.trim())
+        .filter(Boolean),
+    });
     return {
       data,
       machines: flags.machines,
@@ -228,7 +259,8 @@ export function declareSettings(command: Command): () => NodeSettings {
       },
       health: flags.health === undefined ? undefined : addresses("health", flags.health)[0],
       stopWithParent,
-      transport: { listen, tls: tlsFrom(flags), insecure },
+      transport: { listen, insecure, ...readCredentials() },
+      readCredentials,
       member: {
         id,
         ...cluster,

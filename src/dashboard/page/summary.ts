@@ -82,7 +82,7 @@ function withoutCluster(members: readonly Member[]): Summary {
     : {
         type: "bad",
         title: "No member answers",
-        text: "Check the endpoints and the certificates.",
+        text: "Check the endpoints, and the secret or the certificates.",
       };
 }
 
