@@ -143,6 +143,7 @@ export class StoreModel {
         return isAlive ? OK : LOST;
       }
       case "end-lease":
+      case "revoke-lease":
         this.locks.end(command.lease, moment);
         this.jobs.endLease(command.lease, moment);
         return OK;

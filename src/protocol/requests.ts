@@ -58,7 +58,8 @@ export type ClientRequest = { readonly id: number } & (
   | { readonly type: "unknown"; readonly kind: number }
 );
 
-const KINDS = {
+/** The number of each kind of request on the wire. */
+export const KINDS = {
   propose: 0,
   read: 1,
   status: 2,

@@ -9,7 +9,10 @@ import type { LeaderHint } from "../errors.ts";
 import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import { leaderHintRule } from "./responses.ts";
 
-/** The status of a node at the time of the request, according to the node itself. */
+/**
+ * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `waitingFor`, `disk` and `space`
+ * are `undefined`, `traffic` is 0, and `members` only have their `id`, `address` and `learner`.
+ */
 export interface RemoteStatus {
   readonly id: string;
   readonly address: string;

@@ -24,6 +24,8 @@ import type { Rules } from "../util/check-options.ts";
 import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
+import { Guard } from "./guard.ts";
+import type { CommandRights } from "./guard.ts";
 import { packMembers, packStatus } from "../protocol/status.ts";
 import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
 import { badFrame, encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
@@ -96,6 +98,7 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   /** Returns the number of writes for which a command stands, for the `traffic` in the status. Default 1. */
   readonly writesIn?: ((command: Uint8Array) => number) | undefined;
   readonly rewriter?: Rewriter | undefined;
+  readonly rights?: CommandRights | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
   /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
@@ -110,6 +113,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   canWait: anyFunction,
   writesIn: anyFunction,
   rewriter: hasMethods("wants", "add"),
+  rights: hasMethods("privilegeOf", "attributed", "missingIn"),
   maxOutstanding: integer(1),
   timeline: hasMethods("marksAfter"),
 };
@@ -206,6 +210,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #maxOutstanding: number;
   readonly #shared: SharedState;
   readonly #backup: BackupSender;
+  readonly #guard: Guard;
   readonly #reader: Reader = { hasGone: false, onGone: new Set() };
   /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
   #lastId = -1;
@@ -246,6 +251,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#shared = sharedStateOf(host, options.clock);
     this.#shared.connections.add(this);
     this.#backup = new BackupSender(() => host.capture(), options.clock);
+    this.#guard = new Guard(connection, host.logger, options.rights);
     this.sendCluster();
   }
 
@@ -285,6 +291,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   completed(requestId: number, index: LogIndex, value: Result): void {
     this.#shared.writes.onAnswer(this.#takeWrites(requestId));
+    const refusal = this.#guard.checkResult(value);
+    if (refusal !== undefined) return this.#fail(requestId, refusal);
     this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
   }
 
@@ -352,7 +360,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   #accept(request: ClientRequest): void {
     if (request.type === "cancel") return this.#cancel(request.id, request.query);
-    const refusal = this.#refusal();
+    const refusal = this.#refusal() ?? this.#guard.check(request);
     if (refusal !== undefined) {
       this.#respond({ type: "failed", id: request.id, error: refusal });
       return;
@@ -368,8 +376,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         this.#read(request.id, request.query, request.type);
         return;
       case "status": {
-        const status = this.#host.status();
-        const value = packStatus({ ...status, traffic: trafficOf(this.#shared) });
+        const status = { ...this.#host.status(), traffic: trafficOf(this.#shared) };
+        const value = packStatus(this.#guard.visibleStatus(status));
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
         return;
       }
@@ -404,7 +412,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#submit(command, id);
   }
 
-  #submit(command: Uint8Array, id: number): void {
+  #submit(received: Uint8Array, id: number): void {
+    const command = this.#guard.attributed(received);
     const writes = this.#options.writesIn?.(command) ?? 1;
     if (writes !== 1) this.#packs.set(id, writes);
     this.#shared.writes.onRequest(writes);
@@ -432,7 +441,12 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#onWaiting(id, (error) => controller.abort(error));
     runMemberRequest(this.#host, request, controller.signal).then(
       ({ index, members }) =>
-        this.#answer({ type: "done", id, index, value: packMembers(members) }),
+        this.#answer({
+          type: "done",
+          id,
+          index,
+          value: packMembers(this.#guard.visibleMembers(members)),
+        }),
       (error: RaftError) => this.#fail(id, error),
     );
   }

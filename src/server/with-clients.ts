@@ -109,13 +109,13 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
   return withHooks(stateMachine, options, {});
 }
 
-/** The hooks with which the leader of the store replaces the call of a machine by its effects. */
+/** The hooks with which the leader of the store checks the rights to its commands, and replaces the call of a machine by its effects. */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional"> {
   /** Called once for a node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
 }
 
-type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter">;
+type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter" | "rights">;
 
 /** Like `withClients`, for valid options. */
 export function withHooks<Result, Query, Answer, Command extends Uint8Array>(

@@ -24,9 +24,19 @@ export interface TlsOptions {
   readonly ca: string | Buffer;
 }
 
-/** Returns the name and the role that a certificate states. */
-export function callerIn({ subject }: X509Certificate): Caller {
-  return { name: /^CN=(.*)$/m.exec(subject)?.[1] ?? subject, role: "member" };
+/**
+ * Returns the name and the role that a certificate states. The name is the common name, or else the first DNS name. The role is in an
+ * organizational unit. A certificate without one has the lowest role, because it may have been issued without roles in mind.
+ */
+export function callerIn(certificate: X509Certificate): Caller {
+  // Unlike the text of the subject, its fields cannot be confused by separators in a value.
+  const { CN, OU }: Record<string, unknown> = { ...certificate.toLegacyObject().subject };
+  const [name] = [CN, /^DNS:([^,]+)/.exec(certificate.subjectAltName ?? "")?.[1]]
+    .flat()
+    .filter((each) => typeof each === "string");
+  const units = [OU].flat();
+  const role = (["member", "operator"] as const).find((each) => units.includes(`quorate-${each}`));
+  return { name: name ?? certificate.serialNumber, role: role ?? "application" };
 }
 
 /** The error message contains no value, because it could be a private key. */

@@ -293,7 +293,7 @@ describe("the documented commands for Kubernetes", () => {
     mkdirSync(join(folder, "tls"));
     const shared = commandsIn(kubernetes, "quorate-tls");
     const script = [
-      ...commandsIn(operations, "for name in"),
+      ...commandsIn(operations, "for pair in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "tls") });

@@ -94,7 +94,7 @@ async function captureAt(members: ReadonlyMap<string, MemberClient>): Promise<Ca
     try {
       return await member.backup();
     } catch (error) {
-      if (!isRaftError(error)) throw error;
+      if (!isRaftError(error) || error.code === "RAFT_FORBIDDEN") throw error;
       failures.push(new RaftError(error.code, `${endpoint}: ${error.message}`, { cause: error }));
     }
   }

@@ -240,7 +240,8 @@ async function diagnosticsAt(
       member.diagnostics(),
     );
   } catch (error) {
-    if (isRaftError(error)) return { error: describeFailure(error) };
+    if (isRaftError(error) && error.code !== "RAFT_FORBIDDEN")
+      return { error: describeFailure(error) };
     throw error;
   }
 }

@@ -525,10 +525,11 @@ export class KvClient implements AsyncDisposable {
   /**
    * Ends the lease with this id, for example one from `listLeases` or `listLocks`. Its keys are deleted, and its client loses all locks,
    * elections, registrations and jobs that belong to it. That client notices this only at its next renewal, after up to a third of the TTL.
-   * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write.
+   * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write, and with
+   * `RAFT_FORBIDDEN` if this client has the role of an application.
    */
   async revokeLease(id: LogIndex, options?: CallOptions): Promise<void> {
-    await this.#store.call({ type: "end-lease", lease: id }, options);
+    await this.#store.call({ type: "revoke-lease", lease: id }, options);
   }
 
   /** Returns the status of the connected node, which is not necessarily the leader. */

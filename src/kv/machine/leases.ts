@@ -41,6 +41,8 @@ export interface LeaseHolder extends Pick<GrantLeaseCommand, "host" | "process">
 interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
   /** The first cluster time at which the lease has ended, unless it is renewed. */
   readonly deadline: number;
+  /** The name of the application that was granted the lease. Missing if it was an operator or a member. */
+  readonly owner?: string;
   /** Number of references. */
   readonly references: number;
   /** Request numbers that were used or will not be used any more. The first range begins with 0. */
@@ -59,11 +61,15 @@ export class Leases {
   }
 
   /** Creates a lease. Its id is the log index of the command. */
-  grant({ ttlMs, host, process, wallTime }: GrantLeaseCommand, moment: Moment): void {
+  grant(
+    { ttlMs, host, process, wallTime }: GrantLeaseCommand,
+    moment: Moment,
+    owner?: string,
+  ): void {
     const deadline = timeAfter(moment, ttlMs);
     const epoch = Math.min(MAX_EPOCH, Math.max(0, wallTime - moment.time));
     const lease = { ttlMs, host, process, epoch, deadline, references: 0, usedNumbers: [0, 1] };
-    this.#leases.set(String(moment.index), lease);
+    this.#leases.set(String(moment.index), owner === undefined ? lease : { ...lease, owner });
     this.#deadlines.set(deadlineOf(moment.index, lease));
   }
 
@@ -80,6 +86,12 @@ export class Leases {
     this.#deadlines.set(deadlineOf(id, renewed));
     this.#leases.set(String(id), renewed);
     return true;
+  }
+
+  /** Returns whether the lease exists, and was not granted to this application. */
+  isForeign(id: LogIndex, application: string): boolean {
+    const lease = this.#leases.get(String(id));
+    return lease !== undefined && lease.owner !== application;
   }
 
   /** Returns who holds the lease, or `undefined` if it has ended. */

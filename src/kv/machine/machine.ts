@@ -25,7 +25,9 @@ import {
   adviceFor,
   callsIn,
   decodeCommand,
+  FOREIGN,
   FORMAT_VERSION,
+  senderOf,
   STORE_NAME,
 } from "../protocol/commands.ts";
 import type { CommandType, KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
@@ -108,6 +110,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   #known = { time: 0, at: 0 };
   /** Number of things that have expired because of the current command. */
   #expired = 0;
+  /** The application that has sent the current command, if the command is about a lease. */
+  #sender: string | undefined;
 
   constructor(
     tables: Tables = memoryTables(),
@@ -306,10 +310,17 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
   #execute(entry: AppliedCommand): KvResult | Promise<KvResult> {
     const command = decodeCommand(entry.payload, this.#format.version);
     if (command === undefined) return INVALID;
+    this.#sender = senderOf(entry.payload);
+    if (this.#sender !== undefined && this.#isForeign(command, this.#sender)) return FOREIGN;
     const result = handle(this.#handlers, command.type, command, entry);
     if (isPromise(result)) return this.#assignAfter(result, entry);
     this.#jobs.assign(entry);
     return result;
+  }
+
+  #isForeign(command: KvCommand, application: string): boolean {
+    const lease = "lease" in command ? command.lease : undefined;
+    return typeof lease === "number" && this.#leases.isForeign(lease, application);
   }
 
   async #assignAfter(result: PromiseLike<KvResult>, moment: Moment): Promise<KvResult> {
@@ -341,12 +352,13 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
       call: () => AGAIN,
       effects: (command, moment) => executeEffects(command, moment, state),
       "grant-lease": (command, moment) => {
-        this.#leases.grant(command, moment);
+        this.#leases.grant(command, moment, this.#sender);
         return OK;
       },
       "renew-lease": ({ lease, lowestRequest }, moment) =>
         this.#leases.renew(lease, lowestRequest, moment) ? OK : LOST,
       "end-lease": ({ lease }, moment) => this.#endLeaseNow(lease, moment),
+      "revoke-lease": ({ lease }, moment) => this.#endLeaseNow(lease, moment),
       tick: async (_, { time }) => {
         await this.#deadlines.load(time + 1);
         await this.#expiries.ends.load((this.#expiries.wallTime.at(time) ?? -1) + 1);

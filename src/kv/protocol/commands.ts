@@ -11,7 +11,8 @@
  * A plain put has no options. It is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian,
  * and text is UTF-8.
  *
- * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `machine/wall-time.ts`.
+ * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `machine/wall-time.ts`. Between the two, it can put the
+ * application that has sent the command: `| kind | name length (16 bits) | name |`. See `../rights.ts`.
  *
  * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
  * contains an invalid command anyway, every member returns the result `invalid-command`.
@@ -96,8 +97,11 @@ export type KvCommand<Type extends CommandType = CommandType> = CommandIn<typeof
 /** The result of a valid command of this type. */
 export type ResultOf<Type extends CommandType> = ResultIn<typeof commands, Type>;
 
+/** The result of a command of an application that names the lease of another client. The client gets an error instead. */
+export const FOREIGN = Object.freeze({ status: "foreign" } as const);
+
 /** The result of any command. */
-export type KvResult = ResultOf<CommandType> | OperationResult;
+export type KvResult = ResultOf<CommandType> | OperationResult | typeof FOREIGN;
 
 /** The kinds of encoded commands. */
 const USUAL = 0;
@@ -110,8 +114,10 @@ const NUMBER_PUT = 6;
 const PACK = 7;
 const JOB_PACK = 8;
 const STAMP = 16;
+const SENDER = 17;
 
 const STAMP_BYTES = 9;
+const SENDER_HEAD_BYTES = 3;
 const PACK_HEAD_BYTES = 3;
 const NUMBER_BYTES = 8;
 
@@ -140,7 +146,8 @@ export function encodeCommand(given: KvCommand): Uint8Array {
  * command can be views of `payload`.
  */
 export function decodeCommand(payload: Uint8Array, version: number): KvCommand | undefined {
-  const bytes = payload[0] === STAMP ? payload.subarray(STAMP_BYTES) : payload;
+  const at = afterSender(payload, afterStamp(payload));
+  const bytes = at === 0 ? payload : payload.subarray(at);
   const [kind] = bytes;
   try {
     if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) {
@@ -199,7 +206,7 @@ export function encodeJobPack(jobs: readonly (Uint8Array | undefined)[]): Uint8A
 
 /** Returns the number of calls for which an encoded command stands. Never throws. */
 export function callsIn(payload: Uint8Array): number {
-  const at = payload[0] === STAMP ? STAMP_BYTES : 0;
+  const at = afterStamp(payload);
   return payload[at] === PACK || payload[at] === JOB_PACK ? readUint16(payload, at + 1) : 1;
 }
 
@@ -219,6 +226,45 @@ export function stampOf(payload: Uint8Array): { readonly origin: number | undefi
   return {
     origin: Number.isInteger(origin) && Math.abs(origin) <= MAX_ORIGIN ? origin : undefined,
   };
+}
+
+/** Puts the name of an application in front of an encoded command. */
+export function attributed(payload: Uint8Array, name: string): Uint8Array {
+  const length = Buffer.byteLength(name);
+  const writer = new ByteWriter(SENDER_HEAD_BYTES + length + payload.length);
+  writer.byte(SENDER);
+  writer.uint16(length);
+  writer.text(name, length);
+  writer.bytesOf(payload);
+  return writer.bytes;
+}
+
+/** Returns the name of the application in front of an encoded command, if there is one. Never throws. */
+export function senderOf(payload: Uint8Array): string | undefined {
+  const at = afterStamp(payload);
+  if (payload[at] !== SENDER) return undefined;
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
+  return bytes.toString("utf8", at + SENDER_HEAD_BYTES, afterSender(payload, at));
+}
+
+/**
+ * Returns the type of a command without decoding it. Returns `undefined` unless the bytes begin exactly as `encodeCommand` writes them:
+ * MessagePack has several forms of the same text, with which a client could hide the type. Never throws.
+ */
+export function typeIn(payload: Uint8Array): string | undefined {
+  const kind = payload[0];
+  if (kind === PACK) return "pack";
+  if (kind === JOB_PACK) return "job-pack";
+  if (kind === TEXT_PUT || kind === BYTES_PUT || kind === JSON_PUT || kind === NUMBER_PUT)
+    return "put";
+  if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) return undefined;
+  // The formats fixarray (1001xxxx) and fixstr (101xxxxx), whose last bits are the length.
+  const head = payload[2] ?? 0;
+  if ((payload[1] ?? 0) >> 4 !== 0b1001 || head >> 5 !== 0b101) return undefined;
+  let type = "";
+  for (let at = 3; at < 3 + (head & 0b11111); at += 1)
+    type += String.fromCharCode(payload[at] ?? 0);
+  return /^[a-z-]+$/.test(type) ? type : undefined;
 }
 
 /** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */
@@ -254,6 +300,14 @@ export function versionIn(table: Declarations, given: KvCommand): number {
 
 function invalidCommand(problem: string): Error {
   return rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
+}
+
+function afterStamp(payload: Uint8Array): number {
+  return payload[0] === STAMP ? STAMP_BYTES : 0;
+}
+
+function afterSender(payload: Uint8Array, at: number): number {
+  return payload[at] === SENDER ? at + SENDER_HEAD_BYTES + readUint16(payload, at + 1) : at;
 }
 
 function kindOf(given: KvCommand): number {

@@ -56,6 +56,12 @@ export const leaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
+  /** Like `end-lease`, for the lease of any client. Only operators may send it, and the leader logs it. */
+  "revoke-lease": command({
+    fields: { lease: integer(1) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
   /** Changes nothing itself, but everything that is due expires before it, as before every command. Only the leader sends it. */
   tick: command({ fields: {}, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
 };

@@ -16,7 +16,7 @@ import { machineQueries } from "./machine-calls.ts";
 import type { CallAnswer } from "./machine-calls.ts";
 import type { KvAnswer } from "./results.ts";
 
-const queries = {
+export const queries = {
   ...keyQueries,
   ...leaseQueries,
   ...lockQueries,

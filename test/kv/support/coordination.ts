@@ -115,6 +115,7 @@ export class Coordination {
       case "renew-lease":
         return this.leases.renew(command.lease, command.lowestRequest, moment) ? OK : LOST;
       case "end-lease":
+      case "revoke-lease":
         await this.endLease(command.lease);
         return OK;
       case "acquire":

@@ -1,0 +1,175 @@
+/**
+ * Enforces the role of a client, and logs refusals and the actions of operators. Every request passes here before it reaches the node.
+ * `docs/security.md` has the table of the roles.
+ */
+
+import { inspect } from "node:util";
+import { rejection } from "../errors.ts";
+import type { RaftError } from "../errors.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { MemberStatus } from "../interfaces/members.ts";
+import type { Caller, Connection } from "../interfaces/transport.ts";
+import { memberRequestFrom } from "../protocol/requests.ts";
+import type { ClientRequest, MemberRequest } from "../protocol/requests.ts";
+import { decodeSessionCommand, payloadIn, withPayload } from "../protocol/sessions.ts";
+import type { SessionResult } from "../protocol/sessions.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
+
+/** Something that an application may not do. */
+export interface Privilege {
+  /** The lowest role that may do it. */
+  readonly role: "operator" | "member";
+  /** Continues "may not" and "asks to". It contains no data of the client, so that repeated refusals are the same line in the log. */
+  readonly action: string;
+  /** Continues the line in the log if the action is allowed. Without it, only a refusal is logged. */
+  readonly details?: string;
+}
+
+/** The rights to the commands of a state machine. Without them, every role may send every command. No method may throw. */
+export interface CommandRights {
+  /** Returns `undefined` if every role may send these bytes. */
+  privilegeOf(payload: Uint8Array): Privilege | undefined;
+  /** Returns the payload that enters the log if the application with this name sends the command. */
+  attributed(payload: Uint8Array, name: string): Uint8Array;
+  /** Returns the privilege that an application has lacked, if the state machine has refused its command with this result. */
+  missingIn(result: unknown): Privilege | undefined;
+}
+
+const RANKS = { application: 0, operator: 1, member: 2 } as const;
+
+const WITHOUT_SESSION: Privilege = { role: "member", action: "send a command without a session" };
+
+/** Maximum length of the data of a client in a line of the log. */
+const MAX_DETAILS = 1000;
+
+export class Guard {
+  readonly #caller: Caller;
+  readonly #remote: string;
+  readonly #logger: Logger;
+  readonly #rights: CommandRights | undefined;
+  readonly #isApplication: boolean;
+
+  constructor({ caller, remote }: Connection, logger: Logger, rights: CommandRights | undefined) {
+    this.#caller = caller;
+    this.#remote = remote;
+    this.#logger = logger;
+    this.#rights = rights;
+    this.#isApplication = caller.role === "application";
+  }
+
+  /** Returns the error if the client may not send this request. Throws `RAFT_BAD_FRAME` if the request is invalid. */
+  check(request: ClientRequest): RaftError | undefined {
+    const privilege = this.#privilegeOf(request);
+    if (privilege === undefined) return undefined;
+    const { role, action, details } = privilege;
+    if (!(RANKS[this.#caller.role] >= RANKS[role])) return this.#refuse(privilege);
+    if (details !== undefined)
+      this.#logger.info(`${this.#describe(this.#remote)} asks to ${action}${details}`);
+    return undefined;
+  }
+
+  /** Returns the session command that enters the log. */
+  attributed(command: Uint8Array): Uint8Array {
+    const payload = this.#isApplication ? payloadIn(command) : undefined;
+    const changed = payload && this.#rights?.attributed(payload, this.#caller.name);
+    return changed === undefined || changed === payload ? command : withPayload(command, changed);
+  }
+
+  /** Returns the error if the result of a session command says that the client was not allowed to send it. */
+  checkResult(value: unknown): RaftError | undefined {
+    if (!this.#isApplication || this.#rights === undefined) return undefined;
+    const outcome = value as SessionResult<unknown>;
+    const missing = outcome.type === "applied" ? this.#rights.missingIn(outcome.result) : undefined;
+    return missing && this.#refuse(missing);
+  }
+
+  /** Returns the part of a status that the client may see. It names the fields, so that a new one is hidden from applications. */
+  visibleStatus(status: RemoteStatus): RemoteStatus {
+    if (!this.#isApplication) return status;
+    const { id, address, clusterUid, stateMachine, role, currentTerm, leaderHint } = status;
+    const { commitIndex, lastApplied, firstIndex, lastIndex, snapshotIndex } = status;
+    const place = { id, address, clusterUid, stateMachine, role, currentTerm, leaderHint };
+    const log = { commitIndex, lastApplied, firstIndex, lastIndex, snapshotIndex };
+    const members = this.visibleMembers(status.members);
+    const traffic = { writes: 0, writeMs: 0, reads: 0, readMs: 0 };
+    return { ...place, ...log, members, waitingFor: undefined, traffic };
+  }
+
+  visibleMembers(members: readonly MemberStatus[]): readonly MemberStatus[] {
+    if (!this.#isApplication) return members;
+    const hidden = {
+      storeId: "",
+      entriesBehind: undefined,
+      lastHeardMs: undefined,
+      stalled: false,
+    };
+    return members.map(({ id, address, learner }) => ({ id, address, learner, ...hidden }));
+  }
+
+  #privilegeOf(request: ClientRequest): Privilege | undefined {
+    switch (request.type) {
+      case "propose": {
+        const payload = payloadIn(request.command);
+        if (payload !== undefined) return this.#rights?.privilegeOf(payload);
+        // Only its own client can close a session, because that needs the random key of the session.
+        const type = decodeSessionCommand(request.command)?.type;
+        return type === "open" || type === "close" ? undefined : WITHOUT_SESSION;
+      }
+      case "members":
+        return privilegeOfMemberRequest(memberRequestFrom(request.query));
+      case "backup":
+        return { role: "operator", action: "take a backup", ...(request.part === 0 && LOGGED) };
+      case "diagnose":
+        return { role: "operator", action: "read diagnostics", ...LOGGED };
+      case "read":
+      case "lease-read":
+      case "local-read":
+      case "status":
+      case "ping":
+      case "cancel":
+      case "unknown":
+        return undefined;
+    }
+  }
+
+  #refuse({ role, action }: Privilege): RaftError {
+    const problem = `may not ${action}: that needs the role ${role}`;
+    // The logger limits repetitions of a line. With the port, each new connection would get around that.
+    const host = this.#remote.replace(/:\d+(?= |$)/, "");
+    this.#logger.warn(`RAFT_FORBIDDEN: ${this.#describe(host)} ${problem}`);
+    return rejection("RAFT_FORBIDDEN", `${nameOf(this.#caller)} ${problem}`);
+  }
+
+  /** Without security, the name of a caller is only its address. */
+  #describe(place: string): string {
+    return `${this.#caller.name === this.#remote ? "a client" : nameOf(this.#caller)} at ${place}`;
+  }
+}
+
+const LOGGED = { details: "" };
+
+function nameOf({ role, name }: Caller): string {
+  return `the ${role} ${JSON.stringify(name)}`;
+}
+
+function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined {
+  const role = "operator";
+  switch (request.type) {
+    case "ready":
+      return undefined;
+    case "change":
+      return { role, action: "change the members", details: `: ${quoted(request.change)}` };
+    case "cancel":
+      return { role, action: "cancel a change of the members", ...LOGGED };
+    case "transfer": {
+      const details = request.target === undefined ? "" : ` to ${quoted(request.target)}`;
+      return { role, action: "transfer the leadership", details };
+    }
+  }
+}
+
+/** Returns any data of a client as a part of one line. */
+function quoted(value: unknown): string {
+  const text = inspect(value, { depth: 2, breakLength: Infinity, compact: true });
+  return text.replaceAll(/\p{Cc}/gu, " ").slice(0, MAX_DETAILS);
+}

@@ -1,0 +1,253 @@
+/** Examples of each command of the store, with their bytes. */
+
+import type { CommandType, KvCommand } from "../../../src/kv/protocol/commands.ts";
+
+export const put = { type: "put", key: "k", value: "v" } as const;
+export const get = { type: "get", key: "k" } as const;
+export const absent = { key: "k", expected: { type: "absent" } } as const;
+export const worker = { lease: 5, request: 2 };
+export const grant = {
+  type: "grant-lease",
+  ttlMs: 2_000,
+  host: "h",
+  process: 1,
+  wallTime: 9,
+} as const;
+export const acquire = {
+  type: "acquire",
+  name: "l",
+  ...worker,
+  mode: "read",
+  permits: 4,
+  wait: true,
+} as const;
+export const enqueue = { type: "enqueue", queue: "q", id: "i", data: "{}" } as const;
+export const finish = { type: "finish", ...worker } as const;
+export const settings = {
+  maxAttempts: 5,
+  baseMs: 1,
+  maxMs: 2,
+  maxRunning: 3,
+  rateLimit: { max: 6, perMs: 7 },
+  timeoutMs: 4,
+};
+const schedule = {
+  cron: "c",
+  timeZone: "z",
+  queue: "q",
+  data: "1",
+  overlap: "skip",
+  catchUpMs: 7,
+} as const;
+
+/** The compiler asks for an example of each new type of command. */
+export const EXAMPLES: {
+  readonly [Type in CommandType]: readonly (readonly [KvCommand<Type>, bytes: string])[];
+} = {
+  format: [[{ type: "format", version: 2 }, "00 92 a6666f726d6174 02"]],
+  get: [[get, "00 92 a3676574 a16b"]],
+  put: [
+    [put, "02 0001 6b 00000001 76"],
+    [{ ...put, key: "ü", value: Uint8Array.of(7) }, "03 0002 c3bc 00000001 07"],
+    [
+      { ...put, value: -1.5, ttlMs: 300 },
+      "00 96 a3707574 a16bcbbff8000000000000d40000cd012cd40000",
+    ],
+    [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
+    [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
+    [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
+  ],
+  pack: [
+    [
+      { type: "pack", puts: [put, { ...put, key: "l", value: { json: "{}" } }] },
+      "07 0002 02 0001 6b 00000001 76 05 0001 6c 00000002 7b7d",
+    ],
+  ],
+  delete: [[{ type: "delete", key: "k", previous: true }, "00 93 a664656c657465 a16bc3"]],
+  "compare-and-set": [
+    [
+      { type: "compare-and-set", ...absent, value: "", ttlMs: 1 },
+      "00 97 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000",
+    ],
+    [
+      { type: "compare-and-set", key: "k", expected: { type: "index", index: 9 } },
+      "00 97 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000",
+    ],
+    [
+      { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: 2 },
+      "00 97 af636f6d706172652d616e642d736574 a16b92a576616c75650102d40000d40000d40000",
+    ],
+  ],
+  append: [[{ type: "append", key: "k", value: "v" }, "00 94 a6617070656e64 a16ba176d40000"]],
+  increment: [
+    [{ type: "increment", key: "k", by: -1, ttlMs: 5 }, "00 94 a9696e6372656d656e74 a16bff05"],
+  ],
+  transaction: [
+    [
+      { type: "transaction", when: [absent], then: [put], else: [get] },
+      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749196a3707574a16ba176d40000d40000d400009192a3676574a16b",
+    ],
+  ],
+  "grant-lease": [[grant, "00 95 ab6772616e742d6c65617365 cd07d0a1680109"]],
+  "renew-lease": [
+    [{ type: "renew-lease", lease: 7, lowestRequest: 2 }, "01 93 ab72656e65772d6c65617365 0702"],
+  ],
+  "end-lease": [[{ type: "end-lease", lease: 7 }, "00 92 a9656e642d6c65617365 07"]],
+  "revoke-lease": [[{ type: "revoke-lease", lease: 7 }, "00 92 ac7265766f6b652d6c65617365 07"]],
+  tick: [[{ type: "tick" }, "00 91 a47469636b"]],
+  acquire: [[acquire, "00 97 a761637175697265 a16c0502a47265616404c3"]],
+  release: [[{ type: "release", name: "l", ...worker }, "00 94 a772656c65617365 a16c0502"]],
+  enqueue: [
+    [
+      { ...enqueue, key: "k", priority: "high", delayMs: 300, group: "g" },
+      "00 9b a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000 a167d40000d40000",
+    ],
+    [
+      {
+        ...enqueue,
+        at: 5,
+        nonce: "n",
+        limits: { maxAttempts: 1, baseMs: 2, maxMs: 3, timeoutMs: 4 },
+      },
+      "00 9b a7656e7175657565 a171a169a27b7dd40000d40000d4000005 d40000a16e9401020304",
+    ],
+  ],
+  "job-pack": [
+    [
+      { type: "job-pack", jobs: [undefined, enqueue] },
+      "08 0002 00000000 00000026 00 9b a7656e7175657565 a171a169a27b7d d40000d40000d40000d40000d40000d40000d40000",
+    ],
+  ],
+  publish: [
+    [
+      { type: "publish", topic: "t", id: "i", data: "1", nonce: "n" },
+      "00 95 a77075626c697368 a174a169a131a16e",
+    ],
+  ],
+  "configure-queue": [
+    [
+      { type: "configure-queue", queue: "q", ...settings },
+      "00 9b af636f6e6669677572652d7175657565 a1710501020392060704 d40000d40000d40000",
+    ],
+  ],
+  "pause-queue": [
+    [{ type: "pause-queue", queue: "q", isPaused: true }, "00 93 ab70617573652d7175657565 a171c3"],
+  ],
+  work: [[{ type: "work", ...worker, queue: "q", concurrency: 10 }, "00 95 a4776f726b 0502a1710a"]],
+  record: [
+    [
+      { type: "record", ...worker, claim: 7, progress: "[]", step: "s" },
+      "00 96 a67265636f7264 050207a25b5da173",
+    ],
+  ],
+  report: [
+    [
+      { type: "report", ...worker, reports: [{ claim: 7, report: "1" }] },
+      "00 94 a67265706f7274 0502919207a131",
+    ],
+  ],
+  finish: [
+    [
+      { ...finish, ends: [{ type: "done", claim: 7, operations: [get], result: "1" }] },
+      "00 94 a666696e697368 05029195a4646f6e65079192a3676574a16b a131d40000",
+    ],
+    [
+      { ...finish, ends: [{ type: "failed", claim: 7, reason: "r" }] },
+      "00 94 a666696e697368 05029193a66661696c656407a172",
+    ],
+    [
+      { ...finish, ends: [{ type: "dead", claim: 7, reason: "r", isFinal: true }] },
+      "00 94 a666696e697368 05029194a46465616407a172c3",
+    ],
+    [
+      {
+        ...finish,
+        ends: [
+          { type: "undone", claim: 7 },
+          { type: "returned", claim: 8 },
+        ],
+      },
+      "00 94 a666696e697368 05029292a6756e646f6e650792a872657475726e656408",
+    ],
+  ],
+  attendance: [
+    [
+      { type: "attendance", workers: [{ ...worker, awayAfter: 7 }] },
+      "00 92 aa617474656e64616e6365 9193050207",
+    ],
+  ],
+  leave: [[{ type: "leave", ...worker }, "00 93 a56c65617665 0502"]],
+  redrive: [
+    [
+      { type: "redrive", queue: "q", id: "i", after: 7, until: 9 },
+      "00 95 a772656472697665 a171a1690709",
+    ],
+  ],
+  "cancel-job": [
+    [{ type: "cancel-job", queue: "q", id: "i" }, "00 93 aa63616e63656c2d6a6f62 a171a169"],
+  ],
+  reschedule: [
+    [
+      { type: "reschedule", queue: "q", id: "i", delayMs: 1 },
+      "00 95 aa72657363686564756c65 a171a16901d40000",
+    ],
+  ],
+  "delete-job": [
+    [{ type: "delete-job", queue: "q", id: "i" }, "00 93 aa64656c6574652d6a6f62 a171a169"],
+  ],
+  "empty-queue": [
+    [
+      { type: "empty-queue", queue: "q", withBegun: true, after: "a", until: "b" },
+      "00 95 ab656d7074792d7175657565 a171c3a161a162",
+    ],
+  ],
+  "remove-queue": [[{ type: "remove-queue", queue: "q" }, "00 92 ac72656d6f76652d7175657565 a171"]],
+  "delete-dead-letters": [
+    [
+      { type: "delete-dead-letters", queue: "q", withProgress: false, after: 7, until: 9 },
+      "00 95 b364656c6574652d646561642d6c657474657273 a171c20709",
+    ],
+  ],
+  subscribe: [
+    [
+      { type: "subscribe", topic: "t", queue: "q", isSubscribed: true },
+      "00 94 a9737562736372696265 a174a171c3",
+    ],
+  ],
+  "set-schedule": [
+    [
+      { type: "set-schedule", name: "s", ...schedule },
+      "00 99 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007d40000",
+    ],
+  ],
+  "delete-schedule": [
+    [{ type: "delete-schedule", name: "s" }, "00 92 af64656c6574652d7363686564756c65 a173"],
+  ],
+  call: [
+    [
+      { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },
+      "04 95 a463616c6c a16d a16e 9201d40000 a169",
+    ],
+  ],
+  effects: [
+    [
+      {
+        type: "effects",
+        reads: [{ key: "k", value: 1 }],
+        operations: [],
+        outcome: { type: "returned", value: 2 },
+      },
+      "00 94 a765666665637473 9193a16b01d40000 90 92a872657475726e656402",
+    ],
+  ],
+  clock: [
+    [
+      {
+        type: "clock",
+        time: 1,
+        steps: [{ name: "s", revision: 2, occurrence: 3, next: 4, missed: 1 }],
+      },
+      "00 93 a5636c6f636b 019195a17302030401",
+    ],
+  ],
+};

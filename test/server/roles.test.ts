@@ -1,0 +1,383 @@
+/**
+ * Tries every kind of request, command and query with every role, and compares the result with the table in docs/security.md. A new kind
+ * needs a row here. `test/transport/roles.test.ts` does the same for the messages between members.
+ */
+
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import type { Caller } from "../../src/interfaces/transport.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import {
+  attributed,
+  commands,
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+  stamped,
+} from "../../src/kv/protocol/commands.ts";
+import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
+import { queries } from "../../src/kv/protocol/queries.ts";
+import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
+import { storeRights } from "../../src/kv/rights.ts";
+import { kvStore } from "../../src/kv/store.ts";
+import { decode } from "../../src/codec/msgpack.ts";
+import { RaftNode } from "../../src/node/node.ts";
+import { encodeMemberRequest, KINDS } from "../../src/protocol/requests.ts";
+import type { ClientRequest, MemberRequest } from "../../src/protocol/requests.ts";
+import { decodeResponses } from "../../src/protocol/responses.ts";
+import type { ClientResponse } from "../../src/protocol/responses.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
+import type { SessionCommand } from "../../src/protocol/sessions.ts";
+import { membersFrom } from "../../src/protocol/status.ts";
+import { MemoryDisk } from "../../src/storage/memory.ts";
+import { LogStorage } from "../../src/storage/log/storage.ts";
+import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { EXAMPLES } from "../kv/support/example-commands.ts";
+import { requestFrame } from "../kv/support/request-frame.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+import { allowedBy, ROLES } from "../support/roles.ts";
+
+const shop: Caller = { name: "shop", role: "application" };
+const blog: Caller = { name: "blog", role: "application" };
+const ann: Caller = { name: "ann", role: "operator" };
+
+/** A real member with the store, whose clients can be any caller. */
+class World {
+  readonly clock = new ManualClock();
+  readonly log: string[] = [];
+  readonly #network = new MemoryNetwork({ clock: this.clock });
+  readonly #disk = new MemoryDisk();
+  #node: RaftNode | undefined;
+
+  static async start(): Promise<World> {
+    const world = new World();
+    await world.restart();
+    return world;
+  }
+
+  /** Starts the member, after it has stopped if it runs. Resolves when it is ready. */
+  async restart(): Promise<void> {
+    const { clock } = this;
+    if (this.#node !== undefined) await clock.settle(this.#node.stop());
+    const store = kvStore({ clock });
+    const record = (line: string): void => void this.log.push(line);
+    const starting = RaftNode.start({
+      id: "n1",
+      members: [{ id: "n1", address: "n1:1" }],
+      storage: new LogStorage(this.#disk.folder(), { segmentBytes: 65_536 }),
+      transport: this.#network.transport("n1:1"),
+      clock,
+      logger: { info: record, warn: record, error: record },
+      ...store,
+      onClient(host, connection) {
+        const [role, name] = connection.remote.split(/[.:]/);
+        const remote = "10.0.0.9:4711";
+        return store.onClient(host, Object.assign(connection, { caller: { role, name }, remote }));
+      },
+    });
+    this.#node = (await clock.settle(starting)) as RaftNode;
+    await clock.settle(this.#node.ready());
+    await clock.advance(500);
+    this.log.length = 0;
+  }
+
+  get lastIndex(): number | undefined {
+    return this.#node?.status().lastIndex;
+  }
+
+  client({ role, name }: Caller): KvClient {
+    const link = this.#network.clientLink(`${role}.${name}`);
+    return KvClient.connect({ endpoints: ["n1:1"], link, clock: this.clock });
+  }
+
+  /** Sends a request on a new connection. Returns its response, or `undefined` if it waits. */
+  async send({ role, name }: Caller, request: ClientRequest): Promise<ClientResponse | undefined> {
+    const frames: Uint8Array[] = [];
+    const handler = { onFrame: (frame: Uint8Array) => void frames.push(frame), onClose() {} };
+    const link = this.#network.clientLink(`${role}.${name}`);
+    const connection = await this.clock.settle(link.connect("n1:1", handler));
+    connection.send(requestFrame([request]));
+    await this.clock.advance(30);
+    connection.close();
+    const items = frames.flatMap(decodeResponses);
+    if (!items.some((item) => "id" in item || "ids" in item)) throw new Error("no response");
+    return items.find((item) => item.type === "done" || item.type === "failed");
+  }
+
+  /** Sends a command in a new session. Returns the error code, or the status of the result. */
+  async command(caller: Caller, command: KvCommand | Uint8Array): Promise<unknown> {
+    const opened = await this.send(caller, propose({ type: "open", sessionKey: 7n }));
+    const payload = command instanceof Uint8Array ? command : encodeCommand(command);
+    const sessionId = opened?.type === "done" ? opened.index : 0;
+    const response = await this.send(caller, numbered(payload, sessionId));
+    if (response?.type !== "done") return response?.error.code;
+    return (response.value as [number, { status: string }])[1].status;
+  }
+}
+
+function propose(command: SessionCommand): ClientRequest {
+  return { type: "propose", id: 1, command: encodeSessionCommand(command) };
+}
+
+function numbered(payload: Uint8Array, sessionId = 1): ClientRequest {
+  const session = { sessionKey: 7n, sessionId, sequence: 1, lowestOutstanding: 1 };
+  return propose({ type: "command", ...session, payload });
+}
+
+function members(request: MemberRequest): ClientRequest {
+  return { type: "members", id: 1, query: decode(encodeMemberRequest(request)) };
+}
+
+// The beginnings of the rows of the table.
+const STORE = "Use the store";
+const STATUS = "See the members";
+const DIAGNOSTICS = "Read diagnostics";
+const FORCE = "Force";
+const MEMBERS = "Change the members";
+const BACKUP = "Take backups";
+const LEADER = "Send the commands of the leader";
+
+type Attempt = readonly [row: string, request: ClientRequest];
+
+const get = { type: "get", key: "k" } as const;
+const put = encodeCommand({ type: "put", key: "k", value: "v" });
+
+const SESSION_COMMANDS: Record<SessionCommand["type"], Attempt> = {
+  open: [STORE, propose({ type: "open", sessionKey: 7n })],
+  command: [STORE, numbered(put)],
+  close: [STORE, propose({ type: "close", sessionKey: 7n, sessionId: 1 })],
+  plain: [LEADER, propose({ type: "plain", payload: put })],
+};
+
+const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
+  ready: [STATUS, members({ type: "ready" })],
+  change: [MEMBERS, members({ type: "change", change: { remove: ["n1"] }, repeated: false })],
+  cancel: [MEMBERS, members({ type: "cancel" })],
+  transfer: [MEMBERS, members({ type: "transfer", target: "n2", from: "" })],
+};
+
+const COMMAND_ROWS: Record<CommandType, string> = {
+  ...all(STORE, "get", "put", "pack", "delete", "compare-and-set", "append", "increment"),
+  ...all(STORE, "transaction", "call", "grant-lease", "renew-lease", "end-lease"),
+  ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
+  ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
+  ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
+  ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
+  ...all(FORCE, "revoke-lease"),
+  ...all(LEADER, "format", "tick", "clock", "attendance", "effects"),
+};
+
+const QUERY_ROWS: Record<MachineQuery["type"], string> = {
+  ...all(STORE, "get", "range", "changes", "call", "leases", "locks", "request", "worker"),
+  ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions"),
+};
+
+function all<Type extends string>(row: string, ...types: Type[]): Record<Type, string> {
+  return Object.fromEntries(types.map((type) => [type, row])) as Record<Type, string>;
+}
+
+const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES)
+  .flat()
+  .map(([command]) => command);
+
+const request = { lease: 5, request: 2 };
+const queryFields = { key: "k", name: "l", ...request, limit: 1, queue: "q", id: "i", wait: false };
+
+function reads(type: "read" | "lease-read" | "local-read"): readonly Attempt[] {
+  return Object.entries(QUERY_ROWS).map(([query, row]) => [
+    row,
+    { type, id: 1, query: { ...queryFields, type: query } },
+  ]);
+}
+
+const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
+  propose: [
+    ...Object.values(SESSION_COMMANDS),
+    ...examples.map((each): Attempt => [COMMAND_ROWS[each.type], numbered(encodeCommand(each))]),
+    [LEADER, numbered(stamped(put, 2 ** 49))],
+    [LEADER, numbered(attributed(encodeCommand({ type: "end-lease", lease: 5 }), "blog"))],
+  ],
+  read: reads("read"),
+  "lease-read": reads("lease-read"),
+  "local-read": reads("local-read"),
+  cancel: [[STORE, { type: "cancel", id: 1, query: [] }]],
+  status: [[STATUS, { type: "status", id: 1 }]],
+  ping: [[STATUS, { type: "ping", id: 1 }]],
+  members: Object.values(MEMBER_REQUESTS),
+  backup: [0, 1].map((part) => [BACKUP, { type: "backup", id: 1, part }]),
+  diagnose: [[DIAGNOSTICS, { type: "diagnose", id: 1 }]],
+};
+
+test("each kind of request, command and query has a row in the table of the roles", () => {
+  expect(Object.keys(REQUESTS).toSorted()).toEqual(Object.keys(KINDS).toSorted());
+  expect(Object.keys(COMMAND_ROWS).toSorted()).toEqual(Object.keys(commands).toSorted());
+  expect(Object.keys(EXAMPLES).toSorted()).toEqual(Object.keys(commands).toSorted());
+  expect(Object.keys(QUERY_ROWS).toSorted()).toEqual(Object.keys(queries).toSorted());
+});
+
+describe.each(ROLES)("the role %s", (role) => {
+  test.each(Object.entries(REQUESTS))(
+    "store rule 94: may send the requests of the kind %s that the table allows, and the others are refused and logged",
+    async (_, attempts) => {
+      for (const [row, attempt] of attempts) {
+        const world = await World.start();
+        const { lastIndex } = world;
+
+        const response = await world.send({ role, name: "x" }, attempt);
+
+        const error = response?.type === "failed" ? response.error : undefined;
+        const lines = world.log.filter((line) => line.startsWith("RAFT_FORBIDDEN"));
+        if (allowedBy(row, role)) {
+          expect([error?.code, ...lines], row).not.toContain("RAFT_FORBIDDEN");
+          continue;
+        }
+        expect(error, row).toMatchObject({ code: "RAFT_FORBIDDEN", outcome: "rejected" });
+        expect(lines).toEqual([expect.stringContaining(`the ${role} "x" at 10.0.0.9 may not`)]);
+        expect(world.lastIndex).toBe(lastIndex);
+      }
+    },
+  );
+});
+
+describe("a command in another encoding", () => {
+  const [t = 0, ...ick] = Buffer.from("tick");
+
+  test.each([
+    ["a command that can wait", [1, 0x91, 0xa4, t, ...ick]],
+    ["a text with a length of 8 bits", [0, 0x91, 0xd9, 4, t, ...ick]],
+    ["a list with a length of 16 bits", [0, 0xdc, 0, 1, 0xa4, t, ...ick]],
+    ["a letter in two bytes", [0, 0x91, 0xa5, 0xc1, 0xb4, ...ick]],
+  ])("store rule 94: an application cannot send a tick as %s", async (_, bytes) => {
+    const world = await World.start();
+    expect(await world.command(shop, Uint8Array.from(bytes))).toBe("RAFT_FORBIDDEN");
+  });
+
+  test("store rule 94: needs a privilege if members decode it to a command that needs one", () => {
+    const change = fc.tuple(fc.nat(12), fc.nat(2), fc.uint8Array({ maxLength: 3 }));
+    const changed = fc.tuple(fc.constantFrom(...examples), change).map(([command, edit]) => {
+      const [at, removed, added] = edit;
+      return Uint8Array.from([...encodeCommand(command)].toSpliced(at, removed, ...added));
+    });
+    const property = fc.property(changed, (bytes) => {
+      const type = decodeCommand(bytes, FORMAT_VERSION)?.type ?? "get";
+      expect(storeRights.privilegeOf(bytes) !== undefined || COMMAND_ROWS[type] === STORE).toBe(
+        true,
+      );
+    });
+    fc.assert(property, { numRuns: 3000 });
+  });
+});
+
+/** Starts a member on which the caller holds a lock. */
+async function holding(caller: Caller) {
+  const world = await World.start();
+  const client = world.client(caller);
+  await world.clock.settle(client.lock("l").acquire());
+  const locks = () => world.clock.settle(client.listLocks());
+  const [{ lease, request: number } = request] = await locks();
+  return { world, locks, id: { lease, request: number } };
+}
+
+describe("the lease of an application", () => {
+  const withLease = examples.filter((each) => "lease" in each && typeof each.lease === "number");
+
+  test.each([shop, ann])(
+    "store rule 95: an application cannot use the lease of $name in any command",
+    async (holder) => {
+      const { world, locks, id } = await holding(holder);
+      for (const command of withLease) {
+        const attack = { ...command, ...id } as KvCommand;
+        expect(await world.command(blog, attack), command.type).toBe("RAFT_FORBIDDEN");
+      }
+      expect(await locks()).toMatchObject([id]);
+      expect(world.log).toContain(
+        'RAFT_FORBIDDEN: the application "blog" at 10.0.0.9 may not use the lease of another client: that needs the role operator',
+      );
+    },
+  );
+
+  test("store rule 95: keeps its owner after a restart, and each client with this name can end it", async () => {
+    const { world, locks, id } = await holding(shop);
+    await world.restart();
+    const end = { type: "end-lease", lease: id.lease } as const;
+    expect(await world.command(blog, end)).toBe("RAFT_FORBIDDEN");
+    expect(await world.command(shop, end)).toBe("ok");
+    expect(await locks()).toEqual([]);
+  });
+
+  test("an operator revokes it, and the log has the name of the operator", async () => {
+    const { world, locks, id } = await holding(shop);
+    await world.clock.settle(world.client(ann).revokeLease(id.lease));
+    expect(await locks()).toEqual([]);
+    expect(world.log).toEqual([
+      `the operator "ann" at 10.0.0.9:4711 asks to force the release of a lease and its locks: lease ${id.lease}`,
+    ]);
+  });
+});
+
+test("an application cannot close the session of another client without its key", async () => {
+  const world = await World.start();
+  const opened = await world.send(ann, propose({ type: "open", sessionKey: 7n }));
+  const sessionId = opened?.type === "done" ? opened.index : 0;
+  await world.send(shop, propose({ type: "close", sessionKey: 8n, sessionId }));
+  const response = await world.send(ann, numbered(encodeCommand(get), sessionId));
+  expect(response).toMatchObject({ value: [expect.any(Number), { status: "ok" }] });
+});
+
+test("a refused call of a client rejects at once, and its other calls go on", async () => {
+  const world = await World.start();
+  const client = world.client(shop);
+  const calls = Promise.allSettled([
+    client.changeMembers({ remove: ["n1"] }),
+    client.revokeLease(5),
+    client.put("k", "v"),
+  ]);
+  const refused = { reason: { code: "RAFT_FORBIDDEN", outcome: "rejected" } };
+  const startedAt = world.clock.now();
+  expect(await world.clock.settle(calls)).toMatchObject([
+    refused,
+    refused,
+    { status: "fulfilled" },
+  ]);
+  expect(world.clock.now() - startedAt).toBeLessThan(100);
+});
+
+test("an application sees the members and the leader, but no diagnostics", async () => {
+  const world = await World.start();
+  await world.clock.settle(world.client(shop).put("k", "v"));
+  const full = await world.clock.settle(world.client(ann).status());
+  const seen = await world.clock.settle(world.client(shop).status());
+  const ready = await world.send(shop, members({ type: "ready" }));
+
+  const visible = [{ id: "n1", address: "n1:1", learner: false, storeId: "", stalled: false }];
+  expect(full.traffic.writes).toBeGreaterThan(0);
+  expect(full.members).not.toEqual(visible);
+  const traffic = { writes: 0, writeMs: 0, reads: 0, readMs: 0 };
+  expect(seen).toEqual({ ...full, members: visible, traffic, disk: undefined, space: undefined });
+  expect(ready?.type === "done" && membersFrom(ready.value)).toEqual(visible);
+});
+
+test("the log names the operator of each change of the members, backup and report", async () => {
+  const world = await World.start();
+  for (const [, attempt] of [...REQUESTS.members, ...REQUESTS.backup, ...REQUESTS.diagnose])
+    await world.send(ann, attempt);
+  expect(world.log.map((line) => line.replace('the operator "ann" at 10.0.0.9:4711 ', ""))).toEqual(
+    [
+      "asks to change the members: { remove: [ 'n1' ] }",
+      "asks to cancel a change of the members",
+      "asks to transfer the leadership to 'n2'",
+      "asks to take a backup",
+      "asks to read diagnostics",
+    ],
+  );
+});
+
+test("a client can neither add a line to the log nor fill it with refusals", async () => {
+  const world = await World.start();
+  const change = { remove: ["a\nb".repeat(2000)], "c\nd": 1 };
+  await world.send({ ...ann, name: "a\nb" }, members({ type: "change", change, repeated: false }));
+  for (let count = 0; count < 20; count += 1)
+    await world.send(shop, members({ type: "change", change: count, repeated: false }));
+  expect(world.log).toHaveLength(1 + 3);
+  expect(world.log[0]).toMatch(/^.{100,1200}$/);
+});
