@@ -6,7 +6,8 @@
 import type { CallOptions, ReadCallOptions } from "../../src/client/options.ts";
 import { isRaftError } from "../../src/errors.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
-import type { KvIncrement, KvRange, KvRead, KvWrite } from "../../src/kv/client/keys.ts";
+import type { KvRead } from "../../src/kv/client/calls.ts";
+import type { KvIncrement, KvRange, KvWrite } from "../../src/kv/client/keys.ts";
 import type { RangeOptions } from "../../src/kv/protocol/keys.ts";
 import type { VersionedValue } from "../../src/kv/protocol/results.ts";
 import type { KvValue } from "../../src/kv/protocol/values.ts";

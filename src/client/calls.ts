@@ -81,9 +81,9 @@ export class Calls {
   read<Value>(
     query: unknown,
     accept: Accept<Value>,
-    options: ReadCallOptions = {},
+    options: ReadCallOptions = NO_OPTIONS,
   ): Promise<Value> {
-    checkOptions(options, readRules);
+    if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? "linearizable"];
     return this.#dispatcher.run(new ReadRequest(type, queryBytes(query), false), accept, options);
   }

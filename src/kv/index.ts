@@ -10,7 +10,6 @@ export type { KvClientOptions } from "./client/client.ts";
 export type {
   KvIncrement,
   KvRange,
-  KvRead,
   KvTransaction,
   KvWrite,
   IncrementOptions,
@@ -18,6 +17,7 @@ export type {
   Transaction,
   WriteOptions,
 } from "./client/keys.ts";
+export type { KvRead } from "./client/calls.ts";
 export type { CallOptions, ClientOptions, ReadCallOptions } from "../client/options.ts";
 export type { RemoteStatus } from "../protocol/status.ts";
 export type {

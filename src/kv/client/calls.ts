@@ -3,7 +3,7 @@
 import type { Calls } from "../../client/calls.ts";
 import type { Packer, WriteConditions } from "../../client/operation.ts";
 import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
-import { detached } from "../../codec/msgpack.ts";
+import { arrayFrom, detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
@@ -25,10 +25,20 @@ import type { JobTarget } from "../protocol/job-operations.ts";
 import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
-import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
-import type { StoredValue } from "../protocol/values.ts";
+import type { AnswerTo, MachineQuery, PackedValue } from "../protocol/queries.ts";
+import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { pause, Scope } from "../../util/scope.ts";
 import { loopOf } from "./event-loop.ts";
+
+/** The result of `get`. */
+export interface KvRead<Value = KvValue> {
+  /** The result reflects all writes up to this log index. */
+  readonly index: LogIndex;
+  /** `undefined` if the key does not exist. */
+  readonly value: Value | undefined;
+  /** Log index of the key's last write, or `undefined` if the key does not exist. */
+  readonly modifiedIndex: LogIndex | undefined;
+}
 
 /**
  * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
@@ -45,8 +55,14 @@ export interface StoreCalls {
     options?: CallOptions,
     rules?: Rules,
   ): Promise<Applied<ResultOf<Command["type"]>>>;
-  /** Sends a query. */
-  ask<Query extends MachineQuery>(
+  /** Reads a key, and converts its value. */
+  get<Value>(
+    key: string,
+    convert: (value: StoredValue) => Value,
+    options?: ReadCallOptions,
+  ): Promise<KvRead<Value>>;
+  /** Sends any other query. */
+  ask<Query extends Exclude<MachineQuery, { readonly type: "get" }>>(
     query: Query,
     options?: ReadCallOptions,
   ): Promise<Answered<AnswerTo<Query>>>;
@@ -79,6 +95,18 @@ export function storeCalls(calls: Calls): StoreCalls {
     INTERNAL.has(type) ? value : loop.admit(value);
   const acceptFor = (query: MachineQuery) => (index: LogIndex, value: unknown) =>
     deliver(query, { index, answer: detached(value as never) });
+  const acceptValue =
+    <Value>(convert: (value: StoredValue) => Value) =>
+    (index: LogIndex, packed: unknown) => {
+      const [found, modifiedIndex] = arrayFrom(packed) as PackedValue;
+      try {
+        const value = found === undefined ? undefined : convert(found);
+        return loop.admit({ index, value, modifiedIndex });
+      } catch (error) {
+        // Another member would send the same value.
+        return Promise.reject(error);
+      }
+    };
   return {
     get timeline() {
       return calls.timeline;
@@ -88,6 +116,11 @@ export function storeCalls(calls: Calls): StoreCalls {
     },
     call: (command, options, rules) =>
       orReject(() => propose(calls, command, deliver, options, rules)),
+    get: (key, convert, options) =>
+      orReject(() => {
+        machineQueryFrom({ type: "get", key });
+        return calls.read(key, acceptValue(convert), options);
+      }),
     ask: (query, options) =>
       orReject(() => calls.read(machineQueryFrom(query), acceptFor(query), options)),
     wait: (query, options, timeline) =>

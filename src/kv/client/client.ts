@@ -22,7 +22,7 @@ import type { Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
-import type { StoreCalls } from "./calls.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
@@ -38,7 +38,6 @@ import {
   numberIn,
   incrementRules,
   putRules,
-  readKey,
   stored,
   storedOperation,
   transactionCommand,
@@ -49,7 +48,6 @@ import {
 import type {
   KvIncrement,
   KvRange,
-  KvRead,
   KvTransaction,
   KvWrite,
   IncrementOptions,
@@ -159,9 +157,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the value of a key. */
-  async get(key: string, options?: ReadCallOptions): Promise<KvRead> {
-    const { index, value, modifiedIndex } = await readKey(this.#store, key, options);
-    return { index, value: value === undefined ? undefined : fromStored(value), modifiedIndex };
+  get(key: string, options?: ReadCallOptions): Promise<KvRead> {
+    return this.#store.get(key, fromStored, options);
   }
 
   /**

@@ -1,7 +1,7 @@
 /** The options and results of a client's calls for keys, and how the results are read from the answers of the members. */
 
 import { callRules } from "../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { Applied } from "../../interfaces/results.ts";
@@ -27,7 +27,7 @@ import type { TransactionCommand } from "../protocol/transactions.ts";
 import { fromStored, isTextOrBytes, toStored } from "../protocol/values.ts";
 import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError } from "./calls.ts";
-import type { Refusal, StoreCalls } from "./calls.ts";
+import type { Refusal } from "./calls.ts";
 import { jobOperation, jobRules, messageRules, orInvalid } from "../protocol/new-jobs.ts";
 import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
 
@@ -47,16 +47,6 @@ export interface PutOptions extends WriteOptions, Expiry {}
 export interface IncrementOptions extends Omit<WriteOptions, "previous"> {
   /** Lifetime of the key in milliseconds if this call creates it, from 1 up to 100 years. A key that exists keeps its expiry. */
   readonly ttlMs?: number | undefined;
-}
-
-/** The result of `get`. */
-export interface KvRead<Value = KvValue> {
-  /** The result reflects all writes up to this log index. */
-  readonly index: LogIndex;
-  /** `undefined` if the key does not exist. */
-  readonly value: Value | undefined;
-  /** Log index of the key's last write, or `undefined` if the key does not exist. */
-  readonly modifiedIndex: LogIndex | undefined;
 }
 
 /** The result of a write. */
@@ -166,16 +156,6 @@ export function storedOperation(operation: KvOperation<unknown>): KvOperation {
 function storedExpectation(expected: Expectation<unknown>): Expectation {
   if (!isObject(expected) || expected.type !== "value") return expected;
   return { type: "value", value: stored(expected.value) };
-}
-
-/** Reads a key. */
-export async function readKey(
-  calls: StoreCalls,
-  key: string,
-  options: ReadCallOptions | undefined,
-): Promise<KvRead<StoredValue>> {
-  const { index, answer } = await calls.ask({ type: "get", key }, options);
-  return { index, value: answer.found?.value, modifiedIndex: answer.found?.index };
 }
 
 export function numberIn(previous: VersionedValue<KvValue> | undefined): number {

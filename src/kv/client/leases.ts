@@ -520,9 +520,8 @@ export class LeasedKey {
   /** Returns whether the key was deleted, as far as the members answer. Never rejects. */
   async isMissing(signal: AbortSignal): Promise<boolean> {
     try {
-      const query = { type: "get", key: this.#key } as const;
-      const { answer } = await this.#lease.calls.ask(query, { signal });
-      return answer.found === undefined;
+      const { modifiedIndex } = await this.#lease.calls.get(this.#key, () => undefined, { signal });
+      return modifiedIndex === undefined;
     } catch {
       return false;
     }

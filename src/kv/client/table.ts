@@ -13,7 +13,8 @@ import { isKey } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { KvCache } from "./cache.ts";
-import type { KvRange, KvRead, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import type { KvRead } from "./calls.ts";
+import type { KvRange, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent } from "./watch.ts";
 

@@ -6,6 +6,7 @@
 import { callRules } from "../../client/calls.ts";
 import type { CallOptions, ClientSettings } from "../../client/options.ts";
 import { retryDelay } from "../../client/operation.ts";
+import { detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
@@ -22,7 +23,7 @@ import type { TransactionCommand, TransactionOperation } from "../protocol/trans
 import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
 import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
-import type { StoreCalls } from "./calls.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
 import type {
@@ -32,8 +33,7 @@ import type {
   MessageOptions,
   QueueDefinition,
 } from "../protocol/new-jobs.ts";
-import { readKey, stored } from "./keys.ts";
-import type { KvRead } from "./keys.ts";
+import { stored } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../util/scope.ts";
@@ -263,7 +263,7 @@ export class TransactionCall {
       if (seen?.timeline === calls.timeline && seen.started >= this.#number) return seen;
     }
     const { started } = turns;
-    const read = await readKey(calls, key, options);
+    const read = await calls.get(key, detached, options);
     return { read, timeline: calls.timeline, started };
   }
 

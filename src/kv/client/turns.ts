@@ -6,7 +6,7 @@
 import type { Clock } from "../../interfaces/clock.ts";
 import { Scope } from "../../util/scope.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { KvRead } from "./keys.ts";
+import type { KvRead } from "./calls.ts";
 
 /** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it. */
 const MAX_TURN_MS = 1000;

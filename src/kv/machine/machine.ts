@@ -35,7 +35,7 @@ import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
-import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
+import type { MachineAnswer, MachineQuery, PackedGet, PackedValue } from "../protocol/queries.ts";
 import { INVALID, LOST, OK } from "../protocol/results.ts";
 import type { KvOperationResult } from "../protocol/results.ts";
 import { Deadlines } from "./deadlines.ts";
@@ -71,7 +71,9 @@ export interface VisitQuery {
   readonly visit: (keys: Keys) => Promise<MachineAnswer | Wait> | void;
 }
 
-export type StoreQuery = Exclude<MachineQuery, { readonly type: "call" }> | VisitQuery;
+export type StoreQuery = Exclude<MachineQuery, { readonly type: "call" }> | PackedGet | VisitQuery;
+
+type StoreAnswer = MachineAnswer | (PackedValue & { readonly type?: undefined });
 
 interface MachineOptions {
   /** The highest format version that this build supports. */
@@ -84,7 +86,7 @@ interface MachineOptions {
  * The state machine of the key-value store. Commands are encoded by `encodeCommand`. The caller must not modify the values in
  * results and answers, because they belong to the store.
  */
-export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnswer> {
+export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer> {
   readonly name: string = STORE_NAME;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number;
@@ -207,7 +209,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     query: StoreQuery,
     index?: LogIndex,
     agreedTime?: AgreedTime,
-  ): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
+  ): StoreAnswer | Wait | Promise<StoreAnswer | Wait> {
     if (index !== undefined) this.#watches.onApplied(index);
     const readsKeys = query.type === "get" || query.type === "range" || query.type === "visit";
     if (agreedTime === undefined || !readsKeys || this.#expiries.ends.next === Infinity)
@@ -216,10 +218,13 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, MachineAnsw
     return this.#overdueReads.answer(keys, agreedTime, () => this.#answer(query));
   }
 
-  #answer(query: StoreQuery): MachineAnswer | Wait | Promise<MachineAnswer | Wait> {
+  #answer(query: StoreQuery): StoreAnswer | Wait | Promise<StoreAnswer | Wait> {
     switch (query.type) {
-      case "get":
-        return { type: "get", found: this.#keys.get(query.key) };
+      case "get": {
+        const found = this.#keys.get(query.key);
+        if (!("isPacked" in query)) return { type: "get", found };
+        return found === undefined ? [] : [found.value, found.index];
+      }
       case "range":
         return this.#keys.range(query);
       case "visit":

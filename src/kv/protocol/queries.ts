@@ -1,5 +1,9 @@
-/** All queries that members answer. A query is sent as it is, with the names of its fields. */
+/**
+ * All queries that members answer. A query is sent as it is, with the names of its fields. The names are a large part of the cost of reading one
+ * key, so this query has a short form: the key alone. Its answer is then a `PackedValue`.
+ */
 
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import { variants } from "../../codec/rules.ts";
 import type { Variant } from "../../codec/rules.ts";
@@ -15,6 +19,7 @@ import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
 import type { CallAnswer } from "./machine-calls.ts";
 import type { KvAnswer } from "./results.ts";
+import type { StoredValue } from "./values.ts";
 
 export const queries = {
   ...keyQueries,
@@ -35,6 +40,23 @@ export type MachineAnswer =
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
+
+/** The value of a key and the log index of its last change. Empty if the key does not exist. */
+export type PackedValue = readonly [value?: StoredValue, index?: LogIndex];
+
+/** A read of a key whose answer is a `PackedValue`. */
+export interface PackedGet {
+  readonly type: "get";
+  readonly key: string;
+  readonly isPacked: true;
+}
+
+/** Checks a query that a client has sent. Throws `RAFT_INVALID_COMMAND`. */
+export function unpackQuery(packed: unknown): MachineQuery | PackedGet {
+  return machineQueryFrom(
+    typeof packed === "string" ? { type: "get", key: packed, isPacked: true } : packed,
+  );
+}
 
 /** Checks the query of a client. Throws `RAFT_INVALID_COMMAND`. */
 export function machineQueryFrom(value: unknown): MachineQuery {

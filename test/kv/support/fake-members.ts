@@ -200,11 +200,18 @@ export class TestClient implements StoreCalls {
     return this.#call(command.type, options, () => this.#members.execute(execute));
   };
 
+  get: StoreCalls["get"] = (key, convert, options = {}) =>
+    this.#call("get", options, async () => {
+      const { index, keys } = this.#members.store;
+      const found = keys.get(key);
+      return { index, value: found && convert(found.value), modifiedIndex: found?.index };
+    });
+
   ask: StoreCalls["ask"] = (query, options = {}) =>
     this.#call(query.type, options, () => this.#answer(query));
 
   wait: StoreCalls["wait"] = (query, options) =>
-    this.ask(query, { timeoutMs: Infinity, ...options });
+    this.#call(query.type, { timeoutMs: Infinity, ...options }, () => this.#answer(query));
 
   async *watch(): AsyncGenerator<KvEvent> {
     yield* this.events;
@@ -215,8 +222,6 @@ export class TestClient implements StoreCalls {
     const { store } = members;
     const answered = (answer: MachineAnswer) => ({ index: store.index, answer: answer as never });
     switch (query.type) {
-      case "get":
-        return answered({ type: "get", found: store.keys.get(query.key) });
       case "request": {
         const state = await members.poll(
           () => store.locks.state(query),
