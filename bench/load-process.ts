@@ -1,10 +1,12 @@
 /**
- * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT` or `load-process.js quorate FOLDER ENDPOINT...`, where
+ * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT` or `load-process.js quorate FOLDER PROTECTION ENDPOINT...`, where
  * FOLDER has the build of the client.
  */
 
 import { BareTarget } from "./bare/target.ts";
 import { clientsOf } from "./quorate/build.ts";
+import { clientCredentials } from "./quorate/protection.ts";
+import type { Protection } from "./quorate/protection.ts";
 import { QuorateTarget } from "./quorate/target.ts";
 import { RedisTarget } from "./redis/target.ts";
 import { runLoad, serveJobs, tellParent } from "./load/serve-jobs.ts";
@@ -19,8 +21,11 @@ serveJobs(
 tellParent({ type: "ready" });
 
 async function targetOf(): Promise<Target> {
-  const [first = "", ...endpoints] = args;
+  const [first = "", protection, ...endpoints] = args;
   if (kind === "bare") return new BareTarget(first);
   if (kind === "redis") return new RedisTarget(first);
-  return new QuorateTarget(await clientsOf(first), endpoints);
+  return new QuorateTarget(
+    await clientsOf(first, clientCredentials(protection as Protection)),
+    endpoints,
+  );
 }

@@ -20,6 +20,7 @@ export const SECTIONS = [
   "embedding",
   "members",
   "values",
+  "security",
   "log",
   "store",
   "footprint",

@@ -18,6 +18,8 @@ export type SystemName =
   | "same thread"
   | "increment"
   | "transaction"
+  | "secret"
+  | "certificates"
   | "bare line"
   | "etcd"
   | "etcd Mutex"

@@ -67,10 +67,13 @@ export async function importFrom<Name extends keyof Exports>(
 }
 
 /** Returns a function that creates clients of the build in a folder. */
-export async function clientsOf(folder: string): Promise<Connect> {
+export async function clientsOf(
+  folder: string,
+  credentials: Tcp.Credentials = {},
+): Promise<Connect> {
   const { KvClient } = await importFrom(folder, "quorate/kv");
   const { TcpClientLink } = await importFrom(folder, "quorate/tcp");
-  return (options) => KvClient.connect({ link: new TcpClientLink(), ...options });
+  return (options) => KvClient.connect({ link: new TcpClientLink(credentials), ...options });
 }
 
 /** Returns the commit of a build, or its version if it is not a checkout. */

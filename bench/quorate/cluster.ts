@@ -12,6 +12,8 @@ import { measureWith } from "../system.ts";
 import type { Leader, Replicated, SingleServer } from "../system.ts";
 import { clientsOf, commandOf } from "./build.ts";
 import type { Build, Connect } from "./build.ts";
+import { clientCredentials, memberArguments } from "./protection.ts";
+import type { Protection } from "./protection.ts";
 
 const PROBE = new URL("probe.js", import.meta.url).href;
 
@@ -27,13 +29,20 @@ export class QuorateSystem implements SingleServer, Replicated {
   readonly name: Build["name"];
   readonly #build: Build;
   readonly #connect: Connect;
+  readonly #protection: Protection;
   readonly #folder = scratchFolder("bench-quorate");
   /** The address of each of the first members. */
   readonly #peers: ReadonlyMap<string, string>;
   readonly #members = new Map<string, Child>();
   #load: Child | undefined;
 
-  private constructor(build: Build, connect: Connect, peers: ReadonlyMap<string, string>) {
+  private constructor(
+    build: Build,
+    connect: Connect,
+    peers: ReadonlyMap<string, string>,
+    protection: Protection,
+  ) {
+    this.#protection = protection;
     this.name = build.name;
     this.#build = build;
     this.#connect = connect;
@@ -41,11 +50,16 @@ export class QuorateSystem implements SingleServer, Replicated {
   }
 
   /** Resolves when all members follow a leader. */
-  static async start(build: Build, size: number): Promise<QuorateSystem> {
+  static async start(
+    build: Build,
+    size: number,
+    protection: Protection = "none",
+  ): Promise<QuorateSystem> {
     const base = await freeBasePort(size);
     const ids = Array.from({ length: size }, (_, n) => `n${n + 1}`);
     const peers = new Map(ids.map((id, n) => [id, `127.0.0.1:${base + n}`]));
-    const system = new QuorateSystem(build, await clientsOf(build.folder), peers);
+    const connect = await clientsOf(build.folder, clientCredentials(protection));
+    const system = new QuorateSystem(build, connect, peers, protection);
     try {
       await Promise.all(ids.map((id) => system.#launch(id)));
       await Promise.all(ids.map((id) => system.#untilCaughtUp(id)));
@@ -115,7 +129,13 @@ export class QuorateSystem implements SingleServer, Replicated {
 
   async measure(job: Job): Promise<Measured> {
     const { folder } = this.#build;
-    this.#load ??= await Child.node("load-process.js", "quorate", folder, ...this.#endpoints);
+    this.#load ??= await Child.node(
+      "load-process.js",
+      "quorate",
+      folder,
+      this.#protection,
+      ...this.#endpoints,
+    );
     return measureWith(this.#load, this.pids, job);
   }
 
@@ -168,6 +188,7 @@ export class QuorateSystem implements SingleServer, Replicated {
 
   async #run(id: string, options: readonly string[]): Promise<void> {
     const node = ["node", "--id", id, "--data", join(this.#folder, id), ...options];
+    node.push(...memberArguments(this.#protection, id, this.#folder));
     const args = ["--expose-gc", "--import", PROBE, commandOf(this.#build), ...node];
     this.#members.set(id, await Child.start(process.execPath, args));
   }

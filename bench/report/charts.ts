@@ -17,6 +17,8 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   "bare line": "#7a8494",
   etcd: "#0f8a7e",
   "etcd Mutex": "#0f8a7e",
+  secret: "#2a9d8f",
+  certificates: "#b5651d",
   "etcd v3lock": "#8a5a2b",
   Redis: "#d1365e",
   BullMQ: "#d1365e",

@@ -28,6 +28,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   members: "Writes of 256 clients, by the number of members",
   values: "Writes of 16 clients, by the size of the value",
+  security: "Writes of 256 clients without encryption, with a secret and with certificates",
   log: "One member without snapshots, by the length of its log",
   store: "One server, by the number of keys",
   footprint: "Resident memory of one process, after each key was written twice",

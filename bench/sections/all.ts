@@ -29,6 +29,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   embedding: alone(measureEmbedding),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
+  security: alone(loads.measureSecurity),
   log: alone(measureLog),
   store: alone(measureStore),
   footprint: alone(measureFootprint),

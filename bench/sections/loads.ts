@@ -3,6 +3,7 @@
 import type { Clusters } from "../clusters.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { Job } from "../load/job.ts";
+import { THIS_BUILD } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run } from "../run.ts";
@@ -122,6 +123,19 @@ export async function measureValues(run: Run, clusters: Clusters): Promise<void>
       // Enough clients to keep the disk busy, and few keys, so that the largest values do not fill it.
       job: { concurrency: 16, valueBytes, keys: 100 },
     });
+}
+
+export async function measureSecurity(run: Run, clusters: Clusters): Promise<void> {
+  const systems: System[] = await clusters.add(QuorateSystem.start(THIS_BUILD, 3));
+  for (const kind of ["secret", "certificates"] as const) {
+    const started = await clusters.add(QuorateSystem.start(THIS_BUILD, 3, kind));
+    systems.push(...started.map((system) => variantOf(system, kind, {})));
+  }
+  await run.measureLoad(systems, {
+    what: "writes",
+    load: { count: 256, unit: "clients" },
+    job: {},
+  });
 }
 
 async function writers(clusters: Clusters): Promise<System[]> {
