@@ -1,7 +1,10 @@
-# A cluster of three members: kubectl apply --filename kubernetes.yaml
+# A cluster of three members. Set the image first, then:
 #
-# Set the image first. Everyone who can reach a member can read and write, so the network policy at the end admits only pods of the
-# same namespace; not every Kubernetes network enforces it. For TLS, which needs the lines with #TLS, see docs/kubernetes.md#certificates.
+#   quorate secret | kubectl create secret generic quorate --from-file secret=/dev/stdin
+#   kubectl apply --filename kubernetes.yaml
+#
+# The network policy at the end also admits only pods of the same namespace; not every Kubernetes network enforces it. For certificates
+# instead of the secret, which need the lines with #TLS, see docs/kubernetes.md#certificates.
 
 # Gives each pod a name, for example quorate-0.quorate, even before it is ready.
 apiVersion: v1
@@ -41,23 +44,24 @@ spec:
             - --listen=0.0.0.0:7000
             - --health=0.0.0.0:7001
             - --data=/data/$(POD_NAME)
-            - --insecure
-            #TLS - --tls-cert=/tls/tls.crt
-            #TLS - --tls-key=/tls/tls.key
-            #TLS - --tls-ca=/tls/ca.crt
+            - --secret-file=/credentials/secret
+            #TLS - --tls-cert=/credentials/tls.crt
+            #TLS - --tls-key=/credentials/tls.key
+            #TLS - --tls-ca=/credentials/ca.crt
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # For other commands in this container, for example: kubectl exec quorate-0 -- quorate members
             - name: QUORATE_ENDPOINTS
               value: quorate-0.quorate:7000,quorate-1.quorate:7000,quorate-2.quorate:7000
-            #TLS - { name: QUORATE_TLS_CERT, value: /tls/tls.crt }
-            #TLS - { name: QUORATE_TLS_KEY, value: /tls/tls.key }
-            #TLS - { name: QUORATE_TLS_CA, value: /tls/ca.crt }
+            - { name: QUORATE_SECRET_FILE, value: /credentials/secret }
+            #TLS - { name: QUORATE_TLS_CERT, value: /credentials/tls.crt }
+            #TLS - { name: QUORATE_TLS_KEY, value: /credentials/tls.key }
+            #TLS - { name: QUORATE_TLS_CA, value: /credentials/ca.crt }
           ports: [{ name: quorate, containerPort: 7000 }, { name: health, containerPort: 7001 }]
           volumeMounts:
             - { name: data, mountPath: /data }
-            #TLS - { name: tls, mountPath: /tls }
+            - { name: credentials, mountPath: /credentials }
           # An update restarts the next pod when this one has received all that it has missed.
           readinessProbe:
             httpGet: { path: /readyz, port: health }
@@ -81,7 +85,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels: { app: quorate }
-      #TLS volumes: [{ name: tls, secret: { secretName: quorate-tls } }]
+      volumes: [{ name: credentials, secret: { secretName: quorate } }]
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,7 +1,7 @@
 /** Runs the commands of the guides for operators, with members in this process. So these commands cannot differ from what works. */
 
 import { execFile } from "node:child_process";
-import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -53,6 +53,7 @@ describe("the documented commands for machines", () => {
         text
           .replaceAll(/10\.0\.0\.(\d+):7000/g, (_, host) => `127.0.0.1:${basePort + Number(host)}`)
           .replaceAll("/var/lib/quorate", join(folder, id))
+          .replaceAll("/etc/", `${folder}/`)
           .replaceAll(/\bquorate\.backup\b/g, join(folder, "backup"))
           .split(" ")
           .slice(1);
@@ -79,8 +80,12 @@ describe("the documented commands for machines", () => {
         return command;
       };
       const execute = (command: string): Promise<string> => outputOf(...local(command));
-      const [variable = "", list = ""] = commandsIn(operations, "export");
-      vi.stubEnv("QUORATE_ENDPOINTS", local(variable).join().split("=")[1]);
+      const [endpoints = "", secretFile = "", list = ""] = commandsIn(operations, "export");
+      writeFileSync(join(folder, "quorate.secret"), await outputOf("secret"));
+      for (const line of [endpoints, secretFile]) {
+        const [name = "", value] = local(line).join().split("=");
+        vi.stubEnv(name, value);
+      }
       onTestFinished(() => void vi.unstubAllEnvs());
 
       await launch("n1", "1");
@@ -156,6 +161,11 @@ class Pods {
 
   /** Executes a documented command. Returns the output of `kubectl exec`. */
   async kubectl(command: string): Promise<string> {
+    if (command.startsWith("quorate secret | kubectl create secret")) {
+      mkdirSync(this.#local("/credentials/"));
+      writeFileSync(this.#local("/credentials/secret"), await outputOf("secret"));
+      return "";
+    }
     const [, program] = command.split(" -- ");
     if (program !== undefined) return await this.#execute(program);
     const [, verb = "", ...words] = command.split(" ");
@@ -244,7 +254,7 @@ class Pods {
         /quorate-(\d)\.quorate:7000/g,
         (_, at) => `127.0.0.1:${this.#basePort + Number(at)}`,
       )
-      .replaceAll(/\/(?:data|tmp|tls)\//g, (folder) => join(this.#folder, folder))
+      .replaceAll(/\/(?:data|tmp|credentials)\//g, (folder) => join(this.#folder, folder))
       .replace(/^quorate\.backup$/, join(this.#folder, "quorate.backup"));
   }
 }
@@ -290,19 +300,19 @@ describe("the documented commands for Kubernetes", () => {
       "needs openssl",
     );
     const folder = await temporaryFolder();
-    mkdirSync(join(folder, "tls"));
-    const shared = commandsIn(kubernetes, "quorate-tls");
+    mkdirSync(join(folder, "credentials"));
+    const shared = commandsIn(kubernetes, "tls.key");
     const script = [
       ...commandsIn(operations, "for pair in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
-    await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "tls") });
+    await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
     const edit = /^(sed .*) \| kubectl apply/.exec(shared.at(-1) ?? "")?.[1] ?? "";
     const { stdout: manifest } = await shell("sh", ["-c", edit], { cwd: root });
 
     const pods = new Pods(folder, await freeBasePort(10), manifest);
     await pods.kubectl("kubectl apply --filename deploy/kubernetes.yaml");
     await pods.probe("readiness", "quorate-1");
-    expect(manifest).not.toContain("--insecure");
+    expect(manifest).not.toContain("--secret-file");
   });
 });
