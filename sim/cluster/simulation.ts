@@ -77,7 +77,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
     );
     this.recorder = new Recorder(this.scheduler, hooks.onEvent);
     this.network = this.#makeNetwork(hooks.tamper);
-    this.clients = new ClientNetwork(this.network, schedule.nodes);
+    this.clients = new ClientNetwork(this.network, schedule.nodes, schedule.seed);
     this.processes = Array.from({ length: schedule.nodes }, (_, slot) =>
       this.#makeProcess(application, slot),
     );

@@ -7,12 +7,15 @@ import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import { SimClientLink } from "../network/client-link.ts";
+import type { SimClientLinkOptions } from "../network/client-link.ts";
 import { addressOf } from "../schedule/schedule.ts";
 import type { ClientPlan } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { AwkwardCalls } from "./awkward-calls.ts";
 import { handlesOf, LEASE_TTL_MS } from "./process.ts";
 import type { Handles } from "./process.ts";
+
+const BALANCER = "balancer:1";
 
 export interface ClientProcess extends Handles {
   readonly number: number;
@@ -40,14 +43,18 @@ export function connect(
   const rng = new Rng(seed, `client ${number}`);
   const clock = new SimClock(scheduler, new Oscillator(scheduler, 0, driftPpm), actor, rng);
   const addresses = Array.from({ length: nodes }, (_, slot) => addressOf(slot));
+  const balancer = new Rng(seed, `balancer of client ${number}`);
+  const resolve: SimClientLinkOptions["resolve"] = (address) => {
+    if (plan.hasBalancer !== true)
+      return plan.stuckTo ?? network.network.addresses.slotForClient(address);
+    if (address !== BALANCER) return "silent";
+    // Like a real balancer, it leaves out nodes whose port is closed.
+    const running = network.network.running();
+    return running.length === 0 ? undefined : balancer.pick(running).actor.slot;
+  };
   const optionsWith = (own: Rng): ClientOptions => ({
-    endpoints: addresses,
-    link: new SimClientLink({
-      clients: network,
-      actor,
-      seed,
-      resolve: (address) => plan.stuckTo ?? network.network.addresses.slotForClient(address),
-    }),
+    endpoints: plan.hasBalancer === true ? [BALANCER] : addresses,
+    link: new SimClientLink({ clients: network, actor, seed, resolve }),
     clock,
     random: () => own.fraction(),
     attemptTimeoutMs: plan.attemptTimeoutMs,

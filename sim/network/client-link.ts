@@ -1,11 +1,12 @@
 /**
  * Simulated connections between clients and nodes, which transfer frames in order. If the node crashes, its connections
  * close. If the network is cut, they stay half open and lose all frames, so that the client has to notice it itself.
+ * A node that passes a client on to the leader has such a connection, too, which hangs if the link between the two nodes is cut.
  */
 
 import { RaftError } from "../../src/errors.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../../src/interfaces/transport.ts";
-import type { SimNetwork } from "./network.ts";
+import type { Relay, SimNetwork } from "./network.ts";
 import { Rng } from "../util/random.ts";
 import { digestOf } from "../util/rolling-hash.ts";
 import { KIND } from "../engine/scheduler.ts";
@@ -19,9 +20,14 @@ export class ClientNetwork {
   readonly #cloggedUntilUs: number[];
   readonly #actors: Actor[] = [];
   readonly #pipes = new Set<Pipe>();
+  readonly #rng: Rng;
+  /** Number of connections that nodes have passed on. */
+  relays = 0;
 
-  constructor(network: SimNetwork, nodes: number) {
+  constructor(network: SimNetwork, nodes: number, seed: number = 0) {
     this.network = network;
+    this.#rng = new Rng(seed, "relays");
+    network.relay = this.#relay;
     this.#cuts = Array.from({ length: nodes }, () => 0);
     this.#cloggedUntilUs = Array.from({ length: nodes }, () => 0);
   }
@@ -67,10 +73,45 @@ export class ClientNetwork {
     this.#actors.push(actor);
   }
 
-  /** Closes all client connections of a node that has crashed. */
+  /** Closes all client connections of a node that has crashed, and those that it has opened. */
   crash(node: number): void {
-    for (const pipe of this.#pipes) if (pipe.node === node) pipe.break();
+    for (const pipe of this.#pipes) {
+      if (pipe.node === node) pipe.break(pipe.client);
+      else if (pipe.client.actor.slot === node) pipe.break(pipe.member);
+    }
   }
+
+  /** Whether the link between two nodes is cut in any direction. `from` can also be a client. */
+  areApart(from: number, to: number): boolean {
+    if (from >= this.#cuts.length) return false;
+    return this.network.link(from, to).isCut || this.network.link(to, from).isCut;
+  }
+
+  readonly #relay: Relay = (from, client, name, handler, signal) => {
+    const { network } = this;
+    const delayUs = (): number =>
+      this.#rng.between(network.model.minDelayUs, network.model.maxDelayUs);
+    return new Promise((resolve, reject) => {
+      const fail = (): void =>
+        reject(new RaftError("RAFT_CONNECTION_LOST", `cannot reach ${name}`));
+      signal.addEventListener("abort", fail, { once: true });
+      network.scheduler.after(2 * delayUs(), KIND.clientFrame, from.actor, () => {
+        const slot = from.slotOf(name);
+        if (signal.aborted || slot === undefined) return fail();
+        if (this.areApart(from.actor.slot, slot)) return;
+        const leader = network.at(slot);
+        if (leader?.name !== name) return fail();
+        const pipe = new Pipe(this, from.actor, leader.actor, delayUs);
+        pipe.member.caller = client.caller;
+        const server = leader.handler.onClient(pipe.member);
+        if (server === undefined) return fail();
+        pipe.member.serve(server);
+        pipe.client.serve(handler);
+        this.relays += 1;
+        resolve(pipe.client);
+      });
+    });
+  };
 
   add(pipe: Pipe): void {
     this.#pipes.add(pipe);
@@ -86,8 +127,8 @@ export interface SimClientLinkOptions {
   /** The client's process. */
   readonly actor: Actor;
   readonly seed: number;
-  /** Returns the node that has an address. */
-  readonly resolve: (address: string) => number | undefined;
+  /** Returns the node that has an address, or `"silent"` if the address drops all packets. */
+  readonly resolve: (address: string) => number | "silent" | undefined;
 }
 
 export class SimClientLink implements ClientLink {
@@ -102,7 +143,12 @@ export class SimClientLink implements ClientLink {
     options.clients.addClient(options.actor);
   }
 
-  connect(address: string, handler: ConnectionHandler, signal: AbortSignal): Promise<Connection> {
+  connect(
+    address: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+    relayTo?: string,
+  ): Promise<Connection> {
     const { clients, actor } = this.#options;
     const { scheduler } = clients.network;
     return new Promise((resolve, reject) => {
@@ -115,9 +161,9 @@ export class SimClientLink implements ClientLink {
         if (signal.aborted) return;
         const node = this.#options.resolve(address);
         // A node that is cut off does not answer, so the connection attempt lasts until the caller aborts it.
-        if (node !== undefined && clients.isCut(node)) return;
+        if (node === "silent" || (node !== undefined && clients.isCut(node))) return;
         signal.removeEventListener("abort", onAbort);
-        const connection = this.#connectTo(node, handler);
+        const connection = this.#connectTo(node, handler, relayTo);
         if (connection === undefined) {
           reject(new RaftError("RAFT_CONNECTION_LOST", `cannot connect to ${address}`));
         } else {
@@ -133,12 +179,17 @@ export class SimClientLink implements ClientLink {
     return Promise.resolve();
   }
 
-  #connectTo(node: number | undefined, handler: ConnectionHandler): Connection | undefined {
+  #connectTo(
+    node: number | undefined,
+    handler: ConnectionHandler,
+    relayTo: string | undefined,
+  ): Connection | undefined {
     const { clients, actor } = this.#options;
     const transport = node === undefined ? undefined : clients.network.at(node);
     if (transport === undefined || this.#isClosed) return undefined;
 
     const pipe = new Pipe(clients, actor, transport.actor, () => this.#delayUs());
+    pipe.member.relayTo = relayTo;
     const server = transport.handler.onClient(pipe.member);
     if (server === undefined) return undefined;
     this.#open.add(pipe);
@@ -180,6 +231,7 @@ class Pipe {
 
   /** Whether all frames are lost, without either end knowing. */
   get isHanging(): boolean {
+    this.#isHanging ||= this.#clients.areApart(this.client.actor.slot, this.node);
     return this.#isHanging;
   }
 
@@ -200,10 +252,11 @@ class Pipe {
     this.#isHanging = true;
   }
 
-  break(): void {
+  /** Ends the connection after a crash. `survivor` is the end in the other process. */
+  break(survivor: PipeEnd): void {
     this.#isHanging = true;
     this.#clients.remove(this);
-    this.client.finish(new RaftError("RAFT_CONNECTION_LOST", "the node has crashed"));
+    survivor.finish(new RaftError("RAFT_CONNECTION_LOST", "the node has crashed"));
   }
 
   settle(): void {
@@ -214,7 +267,8 @@ class Pipe {
 /** One end of a connection. */
 class PipeEnd implements Connection {
   readonly remote: string;
-  readonly caller: Connection["caller"];
+  caller: Connection["caller"];
+  relayTo: string | undefined;
   other: PipeEnd | undefined;
   isClosed = false;
   bufferedBytes = 0;

@@ -9,6 +9,7 @@ import { RaftError } from "../../src/errors.ts";
 import { decodeMessage, encodeMessage } from "../../src/transport/messages.ts";
 import { nameIn } from "../../src/transport/peers.ts";
 import type {
+  Connection,
   Peer,
   PeerIdentity,
   PeerMessage,
@@ -37,6 +38,12 @@ export interface NetworkHooks {
   readonly tamper?: ((packet: Packet) => void) | undefined;
 }
 
+/** Implements `Transport.relay` for the member `from`. */
+export type Relay = (
+  from: SimTransport,
+  ...parts: Parameters<Transport["relay"]>
+) => Promise<Connection>;
+
 export type PeerLink = Link<Packet, SimTransport>;
 
 /** Maximum delay of a healed network. */
@@ -48,6 +55,8 @@ const HANDSHAKE_EVERY_US = 1_000_000;
 export class SimNetwork {
   /** The current behaviour of all links, including faults. */
   model: NetworkModel;
+  /** Set by the network of the clients, which has the connections. */
+  relay: Relay = () => Promise.reject(new RaftError("RAFT_CONNECTION_LOST", "no clients"));
   readonly #qualities: LinkQuality[] = [];
   readonly scheduler: Scheduler;
   readonly hooks: NetworkHooks;
@@ -381,6 +390,10 @@ export class SimTransport implements Transport {
 
   identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
     return this.#network.identify(this, address, signal);
+  }
+
+  relay(...parts: Parameters<Transport["relay"]>): Promise<Connection> {
+    return this.#network.relay(this, ...parts);
   }
 
   close(): Promise<void> {

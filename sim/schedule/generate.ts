@@ -68,7 +68,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
   const founders = Math.min(wanted ?? nodes, nodes);
   const isTiny = profile === "tiny" || (profile !== "calm" && rng("tiny").chance(250_000));
   const raft = drawRaft(rng("raft"), profile, isTiny);
-  const clients = drawClients(rng("clients"), nodes, profile);
+  const clients = withBalancers(rng("balancers"), drawClients(rng("clients"), nodes, profile));
   const withoutLedgers = withPrograms(
     rng("programs"),
     inBursts(
@@ -257,6 +257,14 @@ function drawClients(rng: Rng, nodes: number, profile: Profile): readonly Client
     attemptTimeoutMs: rng.pick([100, 300, 1000]),
     retryBaseMs: rng.pick([5, 20]),
   }));
+}
+
+function withBalancers(rng: Rng, clients: readonly ClientPlan[]): readonly ClientPlan[] {
+  return clients.map((plan, number) =>
+    number > 0 && plan.stuckTo === undefined && rng.chance(300_000)
+      ? { ...plan, hasBalancer: true }
+      : plan,
+  );
 }
 
 function drawOperations(

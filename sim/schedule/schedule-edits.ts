@@ -222,6 +222,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, raft: times },
     { ...schedule, ...oneClient },
     { ...schedule, clients: clients.map((plan) => ({ ...plan, stuckTo: undefined })) },
+    { ...schedule, clients: clients.map((plan) => ({ ...plan, hasBalancer: undefined })) },
     withNetwork({ tailPpm: 0 }),
     withNetwork({ lossPpm: 0 }),
     withNetwork({ duplicatePpm: 0 }),

@@ -128,6 +128,8 @@ export interface ClockModel {
 export interface ClientPlan {
   /** The node that the client always connects to, even if it is redirected. `undefined`: it follows redirects. */
   readonly stuckTo?: number | undefined;
+  /** Whether a client of the store only reaches a balancer, which picks a random node for each connection. All other addresses are silent. */
+  readonly hasBalancer?: boolean | undefined;
   readonly attemptTimeoutMs: number;
   readonly retryBaseMs: number;
 }

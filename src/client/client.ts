@@ -60,7 +60,7 @@ import type { RemoteStatus } from "../protocol/status.ts";
  *
  * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when
  * they are replaced one by one, even if none of its endpoints exists any more. If it cannot reach the addresses that the members
- * use among themselves, it depends on its endpoints.
+ * use among themselves, it depends on its endpoints. One is enough: a member passes the client on to the leader.
  *
  * **Another cluster.** The client stays with the cluster that it has used first. It refuses a member of another cluster, for
  * example one that has lost its disk and started a new, empty cluster. If all data was deleted on purpose, the client accepts

@@ -9,7 +9,8 @@
  * no longer gets the log still answers local reads and requests for its status.
  */
 
-import { messageOf, RaftError } from "../errors.ts";
+import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { decodeResponses } from "../protocol/responses.ts";
@@ -17,14 +18,23 @@ import type { ClientResponse, ClusterInfo, TimelineInfo } from "../protocol/resp
 import { bodyBytes, encodeRequests } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import { Ring } from "../util/ring.ts";
-import { onAbort } from "../util/scope.ts";
-import type { Scope } from "../util/scope.ts";
+import { onAbort, Scope } from "../util/scope.ts";
 
 /** Number of bytes of a request for which its answer may take a millisecond longer. */
 const BYTES_PER_MS = 1024;
 
 /** Maximum time for which pings excuse an unanswered request, as a multiple of the time limit. */
 const MAX_PATIENCE = 30;
+
+/** An attempt to connect. */
+export interface Route {
+  readonly address: string;
+  /** The leader to which the member is asked to pass the connection on. */
+  readonly leader?: LeaderHint | undefined;
+  /** Time limits in milliseconds for the first sign of life, and for each further step. */
+  readonly firstStepMs: number;
+  readonly stepMs: number;
+}
 
 /** A request that has no id yet, and the owner that receives the response. */
 export interface OutgoingRequest<Owner> {
@@ -79,8 +89,9 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   #bytesInFlight = 0;
   /** The owners of the requests that wait for a change, by id. */
   readonly #waiting = new Map<number, Owner>();
-  /** Time limit for connecting. Only set while the client connects. */
-  #attempt: Scope | undefined;
+  /** Starts the time limit of the next step. Only set while the client connects. */
+  #onStep: (() => void) | undefined;
+  readonly #ending = new AbortController();
   #connection: Connection | undefined;
   #timer: Timer | undefined;
   /** When the oldest request was last answered, or a part of a large frame has arrived. */
@@ -103,27 +114,40 @@ export class ClientConnection<Owner> implements ConnectionHandler {
    * Connects to the node, and waits until it has said to which cluster it belongs. If this fails, it rejects with the reason and
    * does not call `onLost`.
    *
-   * Each step of the connection renews `attempt`. A node to which many clients connect at once needs time, and a new
-   * attempt would have to start from the beginning.
+   * Each step has its own time limit. A node to which many clients connect at once needs time, and a new attempt would have to start from
+   * the beginning.
    */
-  async open(link: ClientLink, address: string, attempt: Scope): Promise<void> {
-    this.#attempt = attempt;
+  async open(link: ClientLink, route: Route, signal?: AbortSignal): Promise<void> {
+    const attempt = new Scope(lateTimers(this.#clock), signal).endAfter(route.firstStepMs);
+    this.#onStep = () => void attempt.endAfter(route.stepMs);
     const introduced = new Promise<void>((resolve) => (this.#onIntroduced = resolve));
     const stopWatching = onAbort(attempt.signal, this.#onIntroduced);
+    const { address, leader } = route;
     try {
-      const connection = await link.connect(address, this, attempt.signal);
-      if (!this.ended && !attempt.signal.aborted) await introduced;
-      if (!this.ended && !attempt.signal.aborted) {
+      const connection = await link.connect(address, this, attempt.signal, leader?.id);
+      this.#onStep();
+      if (!this.ended && !attempt.hasEnded) await introduced;
+      if (!this.ended && !attempt.hasEnded) {
         this.#connection = connection;
         return;
       }
       connection.close();
       const text = `the connection to ${address} was closed while it was being opened`;
       throw this.#reason ?? new RaftError("RAFT_CONNECTION_LOST", text);
+    } catch (cause) {
+      const late = `no connection to ${address} within ${attempt.timeoutMs} ms`;
+      const code = attempt.hasEnded || !isRaftError(cause) ? "RAFT_CONNECTION_LOST" : cause.code;
+      throw new RaftError(code, attempt.hasEnded ? late : messageOf(cause), { cause });
     } finally {
-      this.#attempt = undefined;
+      this.#onStep = undefined;
       stopWatching();
+      attempt.dispose();
     }
+  }
+
+  /** Aborts when the connection has ended. */
+  get signal(): AbortSignal {
+    return this.#ending.signal;
   }
 
   get ended(): boolean {
@@ -156,6 +180,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   close(reason: RaftError): void {
     if (this.ended) return;
     this.#reason = reason;
+    this.#ending.abort(reason);
     this.#onIntroduced();
     this.#timer?.cancel();
     this.#connection?.close();
@@ -170,7 +195,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   }
 
   onProgress(): void {
-    this.#attempt?.renew();
+    this.#onStep?.();
     this.#progressAt = this.#clock.now();
   }
 
@@ -236,11 +261,8 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     throw new TypeError(`received a response to the unknown request ${id}`);
   }
 
-  /** After a pause of this process, timers run before the client reads what has arrived meanwhile. So the check comes later. */
   #checkProgressIn(delayMs: number): void {
-    this.#timer = this.#clock.setTimer(delayMs, () =>
-      this.#clock.defer(() => this.#checkProgress()),
-    );
+    this.#timer = lateTimers(this.#clock).setTimer(delayMs, () => this.#checkProgress());
   }
 
   #checkProgress(): void {
@@ -260,4 +282,20 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     this.#pingedAt = now;
     this.#events.onSilence?.();
   }
+}
+
+/** After a pause of this process, timers run before the client reads what has arrived meanwhile. These timers run after that. */
+function lateTimers(clock: Clock): Pick<Clock, "setTimer"> {
+  return {
+    setTimer(delayMs, callback) {
+      let isCancelled = false;
+      const run = (): void => (isCancelled ? undefined : callback());
+      const timer = clock.setTimer(delayMs, () => clock.defer(run));
+      const cancel = (): void => {
+        isCancelled = true;
+        timer.cancel();
+      };
+      return { cancel };
+    },
+  };
 }

@@ -6,7 +6,7 @@
  * connection. When it ends, its calls return to the front of their queues. So waiting moves with the client.
  */
 
-import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
+import { RaftError, rejection, type LeaderHint, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import { DeadlineTimer } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
@@ -16,6 +16,7 @@ import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { Endpoints } from "./endpoints.ts";
 import { TimelineCheck, wrongStateMachine } from "./known-cluster.ts";
 import type { KnownCluster } from "./known-cluster.ts";
+import { reachesLeader } from "./member-connection.ts";
 import { statusFrom } from "../protocol/status.ts";
 import type { CallOptions, ClientSettings } from "./options.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
@@ -51,7 +52,6 @@ import type { RequestBody } from "../protocol/requests.ts";
 import { SessionManager } from "./session.ts";
 import { sessionResultFrom } from "../protocol/sessions.ts";
 import type { RefusalReason } from "../protocol/sessions.ts";
-import { Scope } from "../util/scope.ts";
 
 /**
  * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they
@@ -578,27 +578,28 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   async #dial(): Promise<void> {
     const { link, attemptTimeoutMs } = this.#settings;
     const connection = new ClientConnection<RequestOwner>(this, this.#clock, attemptTimeoutMs);
-    // After a failure, all clients connect at the same time.
-    const limitMs = attemptTimeoutMs * (this.#moves > 0 ? 2 : 1);
-    const attempt = new Scope(this.#clock, this.#closing.signal).endAfter(limitMs);
-    const address = this.#endpoints.current;
-    this.#endpoints.onAttempt();
+    const route = this.#endpoints.onAttempt(attemptTimeoutMs, this.#moves);
     this.#check = new TimelineCheck(this.#cluster);
     this.#isProbing = false;
     try {
-      await connection.open(link, address, attempt);
+      await connection.open(link, route, this.#closing.signal);
       // The connection may have ended in the meantime. `onLost` was called then.
       if (!connection.ended) this.#connection = connection;
-    } catch (cause) {
-      const late = `no connection to ${address} within ${limitMs} ms`;
-      const isLate = attempt.signal.aborted;
-      const code = isLate || !isRaftError(cause) ? "RAFT_CONNECTION_LOST" : cause.code;
-      this.#onLost(new RaftError(code, isLate ? late : messageOf(cause), { cause }));
+      if (route.leader !== undefined) void this.#leaveRelay(connection, route.leader);
+    } catch (error) {
+      this.#onLost(error as RaftError);
     } finally {
-      attempt.dispose();
       this.#dialing = undefined;
     }
     this.#scheduleSending();
+  }
+
+  /** Moves to the leader as soon as the client can reach it. */
+  async #leaveRelay(relay: ClientConnection<RequestOwner>, leader: LeaderHint): Promise<void> {
+    const { uid } = this.#cluster;
+    if (!(await reachesLeader(leader.address, uid, this.#settings, relay.signal))) return;
+    this.#endpoints.onReached(leader.address);
+    relay.close(rejection("RAFT_NOT_LEADER", `the client can now reach ${leader.id}`, { leader }));
   }
 
   /** Rejects the calls that every endpoint has refused, and moves to another node for the others. */
@@ -618,7 +619,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (this.#closed) return;
     this.#lastError = error;
     const needsLeader = this.#unsettled().some(({ request }) => !isForAnyNode(request));
-    this.#endpoints.moveTo(error.leader, needsLeader);
+    this.#endpoints.moveTo(error, needsLeader);
     const isFull = error.code === "RAFT_OVERLOADED";
     if (this.#moves >= (isFull ? 1 : QUICK_MOVES)) this.#wait(isFull);
     this.#moves += 1;

@@ -5,11 +5,16 @@
  * Each node tells its clients where the members are. So a client still finds the cluster when all configured addresses are
  * out of date. But these are the addresses that members use among themselves, and a client may not be able to reach them, for
  * example if the members run in containers. They come first only if the client has reached a member by such an address.
+ *
+ * If the leader's address has failed, and no configured address leads to the leader either, the client asks the next member to pass its
+ * connection on (`node/relay.ts`). Behind a balancer, the addresses of the members often drop all packets. So the client waits only
+ * briefly for a sign of life from an address that it has learned, and then returns to the address that has worked last.
  */
 
 import type { LeaderHint, RaftError, RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { retryChannel } from "../util/channels.ts";
+import type { Route } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
 import { MAX_ADDRESSES } from "../protocol/responses.ts";
 import type { ClusterInfo } from "../protocol/responses.ts";
@@ -26,6 +31,13 @@ interface Failure {
  * short because a leader that was down for a moment may lead again.
  */
 const MIN_AVOIDED_MS = 500;
+
+/**
+ * A learned address has this part of `attemptTimeoutMs` for its first sign of life. After a number of moves without success, it has the full
+ * time, because it may only be far away.
+ */
+const BRIEF_PART = 1 / 4;
+const MAX_BRIEF_MOVES = 10;
 
 /** Maximum number of remembered failures, in addition to one for each configured address. */
 const MAX_HINT_FAILURES = 3 * MAX_ADDRESSES;
@@ -50,6 +62,12 @@ export class Endpoints {
   #last: string;
   /** The last leader that was named by a node. */
   #leader: LeaderHint | undefined;
+  /** The configured addresses that the client has left since this leader was first named. */
+  readonly #passed = new Set<string>();
+  /** The leader to which the member at the current address is asked to pass the connection on. */
+  #relayTo: LeaderHint | undefined;
+  /** The last address at which the client has found a member. */
+  #reached: string | undefined;
   /** The address that the client has last connected to, until it has answered or failed. */
   #attempt: { readonly address: string; readonly startedAt: number } | undefined;
   /** Failures by address, in ascending order of time. */
@@ -73,9 +91,20 @@ export class Endpoints {
     return this.#current;
   }
 
-  /** Records that the client starts to connect to the current address. */
-  onAttempt(): void {
-    this.#attempt = { address: this.#current, startedAt: this.#clock.now() };
+  /** Records that the client starts to connect to the current address, after this many `moves` without success. Returns how to do it. */
+  onAttempt(attemptTimeoutMs: number, moves: number): Route {
+    const address = this.#current;
+    this.#attempt = { address, startedAt: this.#clock.now() };
+    // After a failure, all clients connect at the same time.
+    const stepMs = attemptTimeoutMs * (moves > 0 ? 2 : 1);
+    const isBrief = this.#isDoubtful(address) && moves <= MAX_BRIEF_MOVES;
+    const firstStepMs = isBrief ? Math.ceil(attemptTimeoutMs * BRIEF_PART) : stepMs;
+    return { address, leader: this.#relayTo, firstStepMs, stepMs };
+  }
+
+  /** Records that the client has found a member at this address. */
+  onReached(address: string): void {
+    this.#reached = address;
   }
 
   /** The client waits, because the node was busy. */
@@ -85,7 +114,9 @@ export class Endpoints {
 
   /** Notes the cluster of the node at the current address. Returns an error if the client refuses it. */
   onCluster(info: ClusterInfo): RaftError | undefined {
-    return this.#cluster.onNode(this.#current, info);
+    const refusal = this.#cluster.onNode(this.#current, info);
+    if (refusal === undefined) this.onReached(this.#current);
+    return refusal;
   }
 
   /** Records that the node has answered a request, even if with an error. */
@@ -125,8 +156,18 @@ export class Endpoints {
    * chosen if all others have failed, too. If the client needs no leader and has a single endpoint, it stays there, because it
    * may want to know the state of this member.
    */
-  moveTo(leader: LeaderHint | undefined, needsLeader: boolean): void {
+  moveTo({ code, leader }: RaftError, needsLeader: boolean): void {
+    if (leader !== undefined && leader.id !== this.#leader?.id) this.#passed.clear();
     if (leader !== undefined) this.#leader = leader;
+    if (this.#configured.includes(this.#current)) this.#passed.add(this.#current);
+    // A relay ends with its leader, and a balancer has other members.
+    const hasWorked = this.#relayTo !== undefined && !this.#failures.has(this.#current);
+    if (hasWorked && code === "RAFT_CONNECTION_LOST") return;
+    this.#current = this.#nextAddress(leader, needsLeader);
+    this.#relayTo = needsLeader && this.#needsRelay() ? this.#leader : undefined;
+  }
+
+  #nextAddress(leader: LeaderHint | undefined, needsLeader: boolean): string {
     const isBound = this.#configured.length === 1 && !needsLeader;
     const { members, former, reachesMembers } = this.#cluster;
     const lists = reachesMembers
@@ -140,12 +181,29 @@ export class Endpoints {
     this.#tried.add(this.#current);
     if (inTurn.every((address) => this.#tried.has(address))) this.#tried.clear();
     const untried = inTurn.filter((address) => !this.#tried.has(address));
-    const hint = leader === undefined ? [] : [leader.address];
-    const others = [...hint, ...untried, ...inTurn].filter((address) => address !== this.#current);
+    const mayReturn = this.#hasPassedAll && this.#isDoubtful(this.#current) && !isBound;
+    const first = [leader?.address ?? [], (mayReturn ? this.#reached : undefined) ?? []].flat();
+    const others = [...first, ...untried, ...inTurn].filter((address) => address !== this.#current);
     const next = this.#bestOf([...others, this.#current]);
-    // A hint does not change the turn: if the hint is wrong, the client continues with the next address.
-    if (next !== leader?.address && inTurn.includes(next)) this.#last = next;
-    this.#current = next;
+    // A hint or a return does not change the turn: if it does not help, the client continues with the next address.
+    if (!first.includes(next) && inTurn.includes(next)) this.#last = next;
+    return next;
+  }
+
+  /** A leader without room for the client has none for a relay either. */
+  #needsRelay(): boolean {
+    if (this.#leader === undefined || this.#leader.address === this.#current) return false;
+    const failure = this.#failures.get(this.#leader.address);
+    return failure !== undefined && failure.error.code !== "RAFT_OVERLOADED" && this.#hasPassedAll;
+  }
+
+  get #hasPassedAll(): boolean {
+    return this.#passed.size === this.#configured.length;
+  }
+
+  /** Returns whether this may be an address that only members can reach. */
+  #isDoubtful(address: string): boolean {
+    return address !== this.#reached && !this.#configured.includes(address);
   }
 
   /** Returns the refusal if every known address has refused this client since the given time. */
@@ -179,8 +237,7 @@ export class Endpoints {
     if (this.#configured.includes(leader.address)) return text;
     return (
       `${text}. According to the members, ${leader.id} leads, and its address is ${leader.address}: ` +
-      "list all members in endpoints, by addresses that this client can reach, " +
-      `or correct the address of ${leader.id} in the members' own list`
+      "if the members cannot pass this client on to it, their logs say why"
     );
   }
 

@@ -1,18 +1,15 @@
 /** A client for one certain member: its status, its diagnostics and its backups. */
 
 import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
-import { RaftError, rejection } from "../errors.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
-import type { RequestBody } from "../protocol/requests.ts";
-import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
 import { statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
-import { Scope } from "../util/scope.ts";
 import { Calls } from "./calls.ts";
-import { ClientConnection } from "./connection.ts";
+import { connectOnce } from "./member-connection.ts";
+import type { MemberConnection } from "./member-connection.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { ClientOptions } from "./options.ts";
 
@@ -118,7 +115,7 @@ async function* chunksFrom(connection: MemberConnection): AsyncGenerator<Uint8Ar
   }
 }
 
-/** Returns a link that connects only to `address`. Calls `onFailure` with the error each time that this fails. */
+/** Returns a link that connects only to `address`, and never asks for a relay. Calls `onFailure` with the error each time that this fails. */
 function linkToMember(
   address: string,
   link: ClientLink,
@@ -135,52 +132,5 @@ function linkToMember(
       }
     },
     close: () => link.close(),
-  };
-}
-
-interface Waiting {
-  resolve(response: DoneResponse): void;
-  reject(error: RaftError): void;
-}
-
-/** A connection for requests that must not be repeated on another one. */
-interface MemberConnection {
-  /** Rejects with the error of the member, or with that of the connection. */
-  request(body: RequestBody): Promise<DoneResponse>;
-  close(): void;
-}
-
-/** Rejects with an error of the link, or with `RAFT_TIMEOUT` if an answer takes longer than `timeoutMs`. */
-async function connectOnce(
-  address: string,
-  {
-    link,
-    clock,
-    timeoutMs,
-  }: { readonly link: ClientLink; readonly clock: Clock; readonly timeoutMs: number },
-): Promise<MemberConnection> {
-  let lost: RaftError | undefined;
-  const events = {
-    onResponse(waiting: Waiting, response: ClientResponse): void {
-      if (response.type === "done") waiting.resolve(response);
-      else waiting.reject(response.error);
-    },
-    onFrameEnd: () => undefined,
-    onCluster: () => undefined,
-    onLost(unanswered: readonly Waiting[], error: RaftError): void {
-      lost = error;
-      for (const waiting of unanswered) waiting.reject(error);
-    },
-  };
-  const connection = new ClientConnection<Waiting>(events, clock, timeoutMs);
-  const attempt = new Scope(clock).endAfter(timeoutMs);
-  await connection.open(link, address, attempt).finally(() => attempt.dispose());
-  return {
-    request: (body) =>
-      new Promise((resolve, reject) => {
-        if (lost !== undefined) return reject(lost);
-        connection.send([{ owner: { resolve, reject }, body }]);
-      }),
-    close: () => connection.close(rejection("RAFT_STOPPED", "the connection was closed")),
   };
 }

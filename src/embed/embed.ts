@@ -245,11 +245,11 @@ async function answerAt(url: string, signal: AbortSignal): Promise<Answer> {
 /** Returns a link for a cluster of one, whose member has another port after each start. */
 function following(supervisor: Supervisor, link: ClientLink): ClientLink {
   return {
-    async connect(address, handler, signal) {
+    async connect(address, ...rest) {
       const { note, failure } = supervisor;
       if (note === undefined)
         throw new RaftError("RAFT_CONNECTION_LOST", failure?.message ?? "the member is starting");
-      return await link.connect(note.members.length > 1 ? address : note.address, handler, signal);
+      return await link.connect(note.members.length > 1 ? address : note.address, ...rest);
     },
     close: () => link.close(),
   };

@@ -135,10 +135,14 @@ export interface Connection {
   readonly remote: string;
   /** The other side. Without authentication, its name is `remote`, and its role is `"member"`, which may do everything. */
   readonly caller: Caller;
+  /** On the member's side: the argument `relayTo` of `ClientLink.connect`. */
+  readonly relayTo?: string | undefined;
   /** Number of bytes that were sent but have not left yet. If it grows large, a sender can wait for `onDrained`. */
   readonly bufferedBytes: number;
   /** Sends a frame, which must not be changed afterwards. Never throws or blocks, and has no effect after `close`. */
   send(frame: Uint8Array): void;
+  /** Stops receiving frames, so that the other side has to wait, or goes on. Without it, a relay buffers what a slow client has not read. */
+  setPaused?(isPaused: boolean): void;
   /**
    * Closes the connection. Frames that were already sent still leave if this needs no waiting. `onClose` is called on this
    * side too. Idempotent.
@@ -169,8 +173,16 @@ export interface ClientLink {
    * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if that fails, with `RAFT_OVERLOADED` if the
    * member has no room for the client now, with `RAFT_HANDSHAKE_REFUSED` or a more specific code if it will not accept the
    * client later either, and with `RAFT_ABORTED` if `signal` aborts.
+   *
+   * `relayTo` is the name of a leader that the client cannot reach. If the member follows this leader, it passes the connection on. The
+   * client must then send nothing before it has received a frame.
    */
-  connect(address: string, handler: ConnectionHandler, signal: AbortSignal): Promise<Connection>;
+  connect(
+    address: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+    relayTo?: string,
+  ): Promise<Connection>;
   /** Closes all connections of this link. */
   close(): Promise<void>;
 }
@@ -271,6 +283,16 @@ export interface Transport {
    * the code of a refusal, with `RAFT_ABORTED`, or with `RAFT_STOPPED` if this transport is not running.
    */
   identify(address: string, signal: AbortSignal): Promise<PeerIdentity>;
+  /**
+   * Connects to the peer `name` on behalf of a client of this member. The peer gets the connection through `onClient`, with the `caller` of
+   * `client` and without `relayTo`. It must accept such a connection only from a member. Rejects like `ClientLink.connect`.
+   */
+  relay(
+    client: Connection,
+    name: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+  ): Promise<Connection>;
   /** Stops listening and closes all connections. After this call, no message is delivered. Idempotent. */
   close(): Promise<void>;
 }

@@ -43,6 +43,7 @@ import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
+import { relay } from "./relay.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 
 /** Handles a client connection to this node. Returning `undefined` rejects the connection. */
@@ -439,8 +440,17 @@ export class RaftNode<
         return refusal;
       },
       onRefused: (peer, refusal) => this.#onRefused(peer, refusal),
-      onClient: (connection) => this.#clients?.(this, connection),
+      onClient: (connection) => this.#onClient(connection),
     };
+  }
+
+  /** A client that asks for another leader than the present one is served here. It is then redirected, and may reach the new leader itself. */
+  #onClient(connection: Connection): ConnectionHandler | undefined {
+    const serve = (): ConnectionHandler | undefined => this.#clients?.(this, connection);
+    const { relayTo } = connection;
+    if (relayTo === undefined || this.#clients === undefined) return serve();
+    const isFollower = relayTo === this.#driver.leaderHint?.id && relayTo !== this.id;
+    return isFollower ? relay(connection, relayTo, serve, this.#settings) : serve();
   }
 
   /**

@@ -216,7 +216,7 @@ const rules: Rules = {
     "recordFounding",
     "close",
   ),
-  transport: hasMethods("start", "setPeers", "send", "identify", "close"),
+  transport: hasMethods("start", "setPeers", "send", "identify", "relay", "close"),
   clock: hasMethods(...clockMethods),
   logger: hasMethods("info", "warn", "error"),
   onClient: anyFunction,

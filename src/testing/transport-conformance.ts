@@ -528,6 +528,28 @@ const CLIENT_TESTS: Tests<World> = {
     await untilClosed(world, client);
   },
 
+  async "a member learns to which leader a client wants to be passed on, and connects to it with the client's caller"(
+    world,
+  ) {
+    const [n1, n2] = await world.cluster();
+    const { signal } = new AbortController();
+    await world.link().connect(n1.address, new Client(), signal, "n2");
+    const client = await world.until("the client", () => n1.clients[0]?.connection);
+    assert.equal(client.relayTo, "n2");
+
+    const relay = new Client();
+    relay.connection = await n1.transport.relay(client, "n2", relay, signal);
+    relay.send(Buffer.from("hello"));
+    await world.until("the echo", () => relay.frames.length === 1);
+    const [served] = n2.clients;
+    assert(served !== undefined);
+    assert.deepEqual(served.connection?.caller, client.caller);
+    assert.equal(served.connection.relayTo, undefined);
+
+    await n1.transport.close();
+    await untilClosed(world, relay, served);
+  },
+
   async "connecting to an address without a listener rejects"(world) {
     const [n1] = await world.cluster();
     const { address } = n1;

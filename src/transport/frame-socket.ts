@@ -53,6 +53,7 @@ export class FrameSocket {
   /** Number of bytes of the write in progress. */
   #writing = 0;
   #ending = false;
+  #isPaused = false;
   #closed: { readonly error: Error | undefined } | undefined;
 
   /** Takes over a connected socket. Until `limit` is called, the limits of the handshake apply. */
@@ -129,6 +130,13 @@ export class FrameSocket {
     this.#deliver();
   }
 
+  /** Stops passing frames to the handler, or goes on. */
+  setPaused(isPaused: boolean): void {
+    const goesOn = this.#isPaused && !isPaused;
+    this.#isPaused = isPaused;
+    if (goesOn) this.#deliver();
+  }
+
   /** Closes the connection as soon as everything in the queue has been sent. Later frames are ignored. */
   end(): void {
     this.#ending = true;
@@ -190,7 +198,7 @@ export class FrameSocket {
   /** Delivers complete frames while there is a receiver. Otherwise stops reading, so that the other side has to wait. */
   #deliver(): void {
     try {
-      while (this.#closed === undefined && this.#handler !== undefined) {
+      while (this.#closed === undefined && this.#handler !== undefined && !this.#isPaused) {
         const frame = this.#parser.next();
         if (frame === undefined) {
           this.#socket.resume();

@@ -5,9 +5,12 @@
  * ```
  * member   ["peer", magic, version, cluster, expected name, ...identity] -->
  * question ["identify", magic, version, cluster]                         -->
- * client   ["client", magic, version, cluster or "", process]            -->
+ * client   ["client", magic, version, cluster or "", process, leader?]   -->
+ * relay    ["relay", magic, version, cluster, own name, ...client]       -->
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
  * ```
+ *
+ * A client can name the leader to which it wants to be passed on. The member then dials that leader as a relay, and describes the client.
  *
  * Later versions can add fields to an identity. Members ignore fields that they do not know.
  *
@@ -18,7 +21,7 @@
 import { randomUUID } from "node:crypto";
 import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
-import type { PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
 import { integer } from "../util/check-options.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
@@ -27,6 +30,7 @@ import type { Introduced, TcpContext } from "./peer-link.ts";
 import { nameIn, wrongCluster } from "./peers.ts";
 import { wrongNode } from "./security.ts";
 import { KEEP_ALIVE_MS } from "./tcp-limits.ts";
+import type { Origin } from "./tcp-server.ts";
 
 const MAGIC = "quorate";
 
@@ -60,10 +64,14 @@ let processId: string | undefined;
 export type PeerResult = Introduced | Refused;
 
 /** `answered`: the other side only wanted to know who is here. */
-export type HandshakeResult =
-  | PeerResult
-  | { readonly type: "client"; readonly process: string }
-  | { readonly type: "answered" };
+export type HandshakeResult = PeerResult | AcceptedClient | { readonly type: "answered" };
+
+/** A client, which has dialled this member itself or through a relay. */
+export interface AcceptedClient extends Origin {
+  readonly type: "client";
+  readonly caller: Caller;
+  readonly relayTo?: string | undefined;
+}
 
 /** One side has refused the other one. The connection is still open, so that the refusal can leave. */
 export interface Refused {
@@ -116,10 +124,48 @@ export async function answerHandshake(
     socket.send(welcome(context));
     return { type: "answered" };
   }
+  if (role === "relay") return relayedClient(socket, expected, identity);
   if (role !== "client") {
-    throw new RaftError("RAFT_BAD_FRAME", "a handshake must start with peer, identify or client");
+    throw new RaftError(
+      "RAFT_BAD_FRAME",
+      "a handshake must start with peer, identify, client or relay",
+    );
   }
-  return { type: "client", process: expected ?? "" };
+  const {
+    proof: { caller },
+    remoteHost: host,
+  } = socket;
+  return { type: "client", host, process: expected ?? "", caller, relayTo: identity[0] };
+}
+
+/** Only a member may speak for another caller. The client has no `relayTo`, so it is never passed on twice. */
+function relayedClient(
+  socket: FrameSocket,
+  member = "",
+  [process = "", host = "", name = "", stated]: readonly string[],
+): AcceptedClient | Refused {
+  const refusal = socket.proof.checkMember(member) ?? socket.proof.checkClient(name);
+  if (refusal !== undefined) return refuse(socket, `to serve ${name} through ${member}`, refusal);
+  const role = stated === "member" || stated === "operator" ? stated : "application";
+  return { type: "client", host, process, caller: { name, role } };
+}
+
+/** Performs the handshake of a member that passes a client on to the member `expected`. Rejects like `greetAs`. */
+export async function greetAsRelay(
+  socket: FrameSocket,
+  { clusterId, name }: Pick<TcpContext, "clusterId" | "name">,
+  expected: string,
+  { process, host, caller }: Omit<AcceptedClient, "type">,
+): Promise<void> {
+  socket.send(
+    message("relay", MAGIC, WIRE_VERSION, clusterId, name, process, host, caller.name, caller.role),
+  );
+  const { peer } = await welcomeAt(socket, socket.remote);
+  if (peer.name !== expected)
+    throw new RaftError(
+      "RAFT_WRONG_NODE",
+      `expected ${expected} at ${socket.remote}, got ${peer.name}`,
+    );
 }
 
 /** Performs the handshake of a member that has dialled the member `expected`. */
@@ -150,8 +196,16 @@ export async function greetAs(
   socket: FrameSocket,
   address: string,
   clusterId: string,
+  relayTo?: string,
 ): Promise<Introduced> {
-  socket.send(message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID())));
+  const leader = relayTo === undefined ? [] : [relayTo];
+  socket.send(
+    message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID()), ...leader),
+  );
+  return await welcomeAt(socket, address);
+}
+
+async function welcomeAt(socket: FrameSocket, address: string): Promise<Introduced> {
   const answer = await answerTo(socket);
   const refusal =
     answer.type === "refused" ? answer.refusal : socket.proof.checkMember(answer.peer.name);

@@ -74,7 +74,9 @@ export class MemoryNetwork {
 
   /** Creates the link of a client. `cut` and `heal` identify the client by `name`. */
   clientLink(name: string): MemoryClientLink {
-    return new MemoryClientLink(this.#clock, (address) => this.#connect(name, address));
+    return new MemoryClientLink(this.#clock, (address, relayTo) =>
+      this.#connect(name, address, { relayTo }),
+    );
   }
 
   /**
@@ -106,8 +108,7 @@ export class MemoryNetwork {
     for (const transport of this.#listening) {
       if (transport.context.name === name) this.#listening.delete(transport);
     }
-    for (const end of this.#clients) {
-      if (end.local !== name) continue;
+    for (const end of this.#endsOf(name)) {
       end.abandon();
       end.other.finish(connectionLost(end));
     }
@@ -126,7 +127,7 @@ export class MemoryNetwork {
   detach(transport: MemoryTransport): void {
     if (!this.#listening.delete(transport)) return;
     const { name, nodeId } = transport.context;
-    for (const end of this.#clients) if (end.local === name) end.close();
+    for (const end of this.#endsOf(name)) end.close();
     // After the messages that are in flight.
     this.#clock.defer(() => {
       for (const other of this.#listening)
@@ -172,8 +173,28 @@ export class MemoryNetwork {
     throw new RaftError(code, reason);
   }
 
+  /** Implements `Transport.relay`. For transports only. */
+  async relay(
+    sender: MemoryTransport,
+    ...[{ caller }, name, handler, signal]: Parameters<Transport["relay"]>
+  ): Promise<Connection> {
+    await takeTurn(this.#clock, name, signal);
+    const leader = this.#listening.has(sender) ? this.#receiverOf(sender, name) : undefined;
+    if (leader === undefined) throw new RaftError("RAFT_CONNECTION_LOST", `cannot reach ${name}`);
+    const connection = this.#connect(sender.context.name, leader.address, { caller });
+    connection.serve(handler);
+    return connection;
+  }
+
   #isCut(from: string, to: string): boolean {
     return this.#cuts.has(linkOf(from, to));
+  }
+
+  /** Returns a member's ends of the connections of its clients, and of those that it has opened for them. */
+  #endsOf(name: string): readonly MemoryConnection[] {
+    return [...this.#clients]
+      .flatMap((end) => [end, end.other])
+      .filter(({ local }) => local === name);
   }
 
   #listenerAt(address: string): MemoryTransport | undefined {
@@ -191,10 +212,17 @@ export class MemoryNetwork {
   }
 
   /** Connects a client to the member at `address`, and returns the client's end. */
-  #connect(client: string, address: string): MemoryConnection {
+  #connect(
+    client: string,
+    address: string,
+    stated: Partial<Pick<Connection, "caller" | "relayTo">>,
+  ): MemoryConnection {
     const member = this.#reach(client, address);
     for (const end of this.#clients) if (end.isClosed) this.#clients.delete(end);
-    const end = new MemoryConnection(member.context.name, client, this.#clock);
+    const end = Object.assign(
+      new MemoryConnection(member.context.name, client, this.#clock),
+      stated,
+    );
     const handler = member.handler.onClient(end);
     if (handler === undefined) {
       throw new RaftError("RAFT_HANDSHAKE_REFUSED", `the member at ${address} serves no clients`);
@@ -295,6 +323,10 @@ export class MemoryTransport implements Transport {
 
   identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
     return this.#network.identify(this, address, signal);
+  }
+
+  relay(...parts: Parameters<Transport["relay"]>): Promise<Connection> {
+    return this.#network.relay(this, ...parts);
   }
 
   close(): Promise<void> {
@@ -431,12 +463,12 @@ async function takeTurn(
 /** Connects clients to the members of a `MemoryNetwork`. Created by `MemoryNetwork.clientLink`. */
 export class MemoryClientLink implements ClientLink {
   readonly #clock: Clock;
-  readonly #open: (address: string) => MemoryConnection;
+  readonly #open: (address: string, relayTo?: string) => MemoryConnection;
   readonly #connections = new Set<MemoryConnection>();
   #closed = false;
 
   /** `open` returns the client's end of a new connection to the member at an address. */
-  constructor(clock: Clock, open: (address: string) => MemoryConnection) {
+  constructor(clock: Clock, open: (address: string, relayTo?: string) => MemoryConnection) {
     this.#clock = clock;
     this.#open = open;
   }
@@ -446,10 +478,11 @@ export class MemoryClientLink implements ClientLink {
     address: string,
     handler: ConnectionHandler,
     signal?: AbortSignal,
+    relayTo?: string,
   ): Promise<Connection> {
     await takeTurn(this.#clock, address, signal);
     if (this.#closed) throw new RaftError("RAFT_STOPPED", "the client link is closed");
-    const connection = this.#open(address);
+    const connection = this.#open(address, relayTo);
     this.#connections.add(connection);
     connection.serve({
       onFrame: (frame) => handler.onFrame(frame),

@@ -60,6 +60,7 @@ export class TcpClientLink implements ClientLink {
     address: string,
     handler: ConnectionHandler,
     signal: AbortSignal = new AbortController().signal,
+    relayTo?: string,
   ): Promise<Connection> {
     if (this.#closed) throw stopped();
     const { clock } = this.#options;
@@ -70,7 +71,7 @@ export class TcpClientLink implements ClientLink {
       const onProgress = (): void => handler.onProgress?.();
       const options = { security: this.#security, clock, controller: opening, onProgress };
       const connection = await dial(address, options, async (socket) => {
-        await greetAs("client", socket, address, this.#options.clusterId ?? "");
+        await greetAs("client", socket, address, this.#options.clusterId ?? "", relayTo);
         return new TcpConnection(socket, clock);
       });
       clock.defer(() => connection.serve(handler, () => this.#open.delete(opening)));
@@ -96,6 +97,8 @@ function stopped(): RaftError {
 }
 
 export class TcpConnection implements Connection {
+  readonly caller: Caller;
+  readonly relayTo: string | undefined;
   /** Time of the last frame in either direction, or of the handshake. */
   usedAt: number;
   /** Whether the last frame came from the other side. */
@@ -105,7 +108,14 @@ export class TcpConnection implements Connection {
   #greeting: Frame | undefined;
 
   /** `greeting` is the last frame of the handshake, if it has not been sent yet. */
-  constructor(socket: FrameSocket, clock: Clock, greeting?: Frame) {
+  constructor(
+    socket: FrameSocket,
+    clock: Clock,
+    greeting?: Frame,
+    other: Pick<Connection, "caller" | "relayTo"> = socket.proof,
+  ) {
+    this.caller = other.caller;
+    this.relayTo = other.relayTo;
     socket.limit(CLIENT_LIMITS);
     this.#socket = socket;
     this.#clock = clock;
@@ -141,10 +151,6 @@ export class TcpConnection implements Connection {
     return this.#socket.remote;
   }
 
-  get caller(): Caller {
-    return this.#socket.proof.caller;
-  }
-
   get bufferedBytes(): number {
     return this.#socket.bufferedBytes;
   }
@@ -166,6 +172,10 @@ export class TcpConnection implements Connection {
       return;
     }
     this.#socket.send(frame);
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.#socket.setPaused(isPaused);
   }
 
   close(): void {

@@ -50,6 +50,11 @@ export class TcpPeer {
     void this.#connect();
   }
 
+  /** The address at which the peer has answered last, or else the first one. */
+  get address(): string | undefined {
+    return this.#address === "" ? this.addresses[0] : this.#address;
+  }
+
   close(): void {
     this.#closed = true;
     this.#retry?.cancel();

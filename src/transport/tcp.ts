@@ -24,7 +24,8 @@ import type { Rules } from "../util/check-options.ts";
 import { placeToTake, TcpServer, type Origin } from "./tcp-server.ts";
 import { abortWith, dial } from "./dial.ts";
 import { FrameSocket } from "./frame-socket.ts";
-import { answerHandshake, greetAs, refuse, type Refused, welcome } from "./handshake.ts";
+import { answerHandshake, greetAs, greetAsRelay, refuse, welcome } from "./handshake.ts";
+import type { AcceptedClient, Refused } from "./handshake.ts";
 import { LogOnce, nameIn } from "./peers.ts";
 import { isBulk } from "./messages.ts";
 import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
@@ -37,6 +38,8 @@ import { expiryOf, type TlsOptions } from "./tls.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { certificateChannel } from "../util/channels.ts";
 import type {
+  Connection,
+  ConnectionHandler,
   Peer,
   PeerIdentity,
   PeerMessage,
@@ -105,6 +108,8 @@ export class TcpTransport implements Transport {
   readonly #clients = new Map<TcpConnection, Origin>();
   /** One controller for each call of `identify` that is waiting. */
   readonly #questions = new Set<AbortController>();
+  /** One controller for each connection to the leader that is open, or being opened, for a client. */
+  readonly #relays = new Set<AbortController>();
   #closed: Promise<void> | undefined;
 
   /** Throws `RAFT_INVALID_OPTION`. */
@@ -224,6 +229,42 @@ export class TcpTransport implements Transport {
     }
   }
 
+  async relay(
+    client: Connection,
+    name: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+  ): Promise<Connection> {
+    const context = this.#context;
+    if (context === undefined || this.#closed !== undefined) throw notRunning();
+    const address = this.#peers.get(name)?.address;
+    if (address === undefined) throw new RaftError("RAFT_CONNECTION_LOST", `${name} is not a peer`);
+    if (this.#clients.size + this.#relays.size > this.#limits.clients)
+      throw new RaftError(
+        "RAFT_OVERLOADED",
+        `this process may open only ${this.#limits.files} files (ulimit -n)`,
+      );
+    // The leader shares its places fairly among the clients, and not among the relays.
+    const origin = client instanceof TcpConnection ? this.#clients.get(client) : undefined;
+    const stated = { host: client.remote, process: "", ...origin, caller: client.caller };
+    const controller = new AbortController();
+    this.#relays.add(controller);
+    const detach = abortWith(signal, controller, address);
+    try {
+      const connection = await dial(address, { ...context, controller }, async (socket) => {
+        await greetAsRelay(socket, context, name, stated);
+        return new TcpConnection(socket, context.clock);
+      });
+      context.clock.defer(() => connection.serve(handler, () => this.#relays.delete(controller)));
+      return connection;
+    } catch (error) {
+      this.#relays.delete(controller);
+      throw error;
+    } finally {
+      detach();
+    }
+  }
+
   close(): Promise<void> {
     this.#closed ??= this.#close();
     return this.#closed;
@@ -234,7 +275,7 @@ export class TcpTransport implements Transport {
     for (const peer of this.#peers.values()) peer.close();
     for (const link of this.#accepted.values()) link.close();
     for (const client of this.#clients.keys()) client.close();
-    for (const question of this.#questions) question.abort(notRunning());
+    for (const dialled of [...this.#questions, ...this.#relays]) dialled.abort(notRunning());
     await this.#server?.close();
   }
 
@@ -281,8 +322,7 @@ export class TcpTransport implements Transport {
       keep();
       this.#openPeer(socket, context, result);
     } else if (result.type === "client") {
-      const origin = { host: socket.remoteHost, process: result.process };
-      const refusal = this.#makeRoom(origin, context) ?? this.#openClient(socket, context, origin);
+      const refusal = this.#makeRoom(result, context) ?? this.#openClient(socket, context, result);
       if (refusal === undefined) keep();
       else this.#endRefused(socket, refuse(socket, "a client", refusal));
     } else if (result.type === "answered") socket.end();
@@ -314,7 +354,7 @@ export class TcpTransport implements Transport {
   /** Closes the connection of another client if that is necessary and fair. Returns the reason if the new client must be refused. */
   #makeRoom(newcomer: Origin, { clock, log }: TcpContext): PeerRefusal | undefined {
     const { maxClients = 1000 } = this.#options;
-    const max = Math.min(maxClients, this.#limits.clients);
+    const max = Math.min(maxClients, this.#limits.clients - this.#relays.size);
     if (this.#clients.size < max) return undefined;
     const because = `, because this process may open ${this.#limits.files} files (ulimit -n)`;
     const reason = `no room for more clients: the maximum is ${max}${max < maxClients ? because : ""}`;
@@ -363,8 +403,12 @@ export class TcpTransport implements Transport {
   }
 
   /** Returns the reason if the node refuses the client. */
-  #openClient(socket: FrameSocket, context: TcpContext, origin: Origin): PeerRefusal | undefined {
-    const connection = new TcpConnection(socket, context.clock, welcome(context));
+  #openClient(
+    socket: FrameSocket,
+    context: TcpContext,
+    origin: AcceptedClient,
+  ): PeerRefusal | undefined {
+    const connection = new TcpConnection(socket, context.clock, welcome(context), origin);
     const client = context.handler.onClient(connection);
     if (client === undefined) {
       const reason = `${context.name} serves no clients: start it with ...kvStore() or ...withClients(stateMachine)`;

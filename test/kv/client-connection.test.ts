@@ -7,9 +7,9 @@ import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.t
 import type { RaftError } from "../../src/errors.ts";
 import type { ClientLink, ConnectionHandler } from "../../src/interfaces/transport.ts";
 import { ManualClock } from "../support/manual-clock.ts";
-import { Scope } from "../../src/util/scope.ts";
 
 const ATTEMPT_TIMEOUT_MS = 100;
+const ROUTE = { address: "n1:1", firstStepMs: ATTEMPT_TIMEOUT_MS, stepMs: ATTEMPT_TIMEOUT_MS };
 
 test("an attempt to connect is aborted if it makes no progress for attemptTimeoutMs", async () => {
   const clock = new ManualClock();
@@ -30,19 +30,17 @@ test("an attempt to connect is aborted if it makes no progress for attemptTimeou
     onLost: () => undefined,
   };
   const connection = new ClientConnection(events, clock, ATTEMPT_TIMEOUT_MS);
-  const attempt = new Scope(clock).endAfter(ATTEMPT_TIMEOUT_MS);
-  const opening = connection.open(link, "n1:1", attempt);
-  const failure = opening.catch((error: unknown) => error);
+  let failure: unknown;
+  connection.open(link, ROUTE).catch((error: unknown) => (failure = error));
 
   for (let step = 0; step < 3; step += 1) {
     await clock.advance(ATTEMPT_TIMEOUT_MS - 1);
     handlers[0]?.onProgress?.();
   }
   await clock.advance(ATTEMPT_TIMEOUT_MS - 1);
-  expect(attempt.signal.aborted).toBe(false);
+  expect(failure).toBeUndefined();
   await clock.advance(1);
-  expect(attempt.signal.aborted).toBe(true);
-  expect(await failure).toMatchObject({ message: "given up" });
+  expect(failure).toMatchObject({ message: "no connection to n1:1 within 100 ms" });
   expect(clock.timers).toBe(0);
 });
 
@@ -80,7 +78,7 @@ async function openConnection(clock: ManualClock): Promise<{
     onLost: (_: readonly string[], error: RaftError) => void lost.push(error),
   };
   const connection = new ClientConnection<string>(events, clock, ATTEMPT_TIMEOUT_MS);
-  await connection.open(link, "n1:1", new Scope(clock).endAfter(ATTEMPT_TIMEOUT_MS));
+  await connection.open(link, ROUTE);
   return { connection, answers, lost, receive };
 }
 

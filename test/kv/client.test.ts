@@ -275,8 +275,8 @@ describe("addresses that cannot be reached", () => {
     await outcome(clock, client.put("k", "v"));
 
     expect(cluster.dialled).toEqual(["n1", "inner-n3", "n2", "n3"]);
-    // An attempt to connect times out after 2000 ms.
-    expect(clock.now() - startedAt).toBeLessThan(2500);
+    // An address that the client has learned has 250 ms for a sign of life.
+    expect(clock.now() - startedAt).toBeLessThan(300);
   });
 
   test("an unreachable endpoint is not tried again before the others", async () => {
@@ -319,9 +319,9 @@ describe("addresses that cannot be reached", () => {
 
       expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
       expect(error.message).toContain(`no answer from a leader within ${timeoutMs} ms`);
-      expect(error.message).toMatch(/no connection to inner-n3:1 within 2000 ms/);
+      expect(error.message).toMatch(/no (connection to|answer from) inner-n3:1/);
       expect(error.message).toContain("n3 leads, and its address is inner-n3:1");
-      expect(error.message).toContain("list all members in endpoints");
+      expect(error.message).toContain("if the members cannot pass this client on");
       expect(error.cause).toMatchObject({ code: "RAFT_CONNECTION_LOST" });
     }
   });

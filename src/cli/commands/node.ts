@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { HealthServer } from "../../embed/health-server.ts";
 import { runMember } from "../../embed/member.ts";
 import type { Member, MemberSettings } from "../../embed/member.ts";
-import { isRaftError, messageOf } from "../../errors.ts";
+import { isRaftError, messageOf, RaftError } from "../../errors.ts";
 import type {
   PeerIdentity,
   PeerMessage,
@@ -393,6 +393,11 @@ class SeparableTransport implements Transport {
 
   identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
     return this.#transport.identify(address, signal);
+  }
+
+  relay(...parts: Parameters<Transport["relay"]>): ReturnType<Transport["relay"]> {
+    if (this.areReachable) return this.#transport.relay(...parts);
+    return Promise.reject(new RaftError("RAFT_CONNECTION_LOST", "this member is cut off"));
   }
 
   close(): Promise<void> {
