@@ -30,11 +30,17 @@ export function throttled(logger: Logger, clock: Pick<Clock, "now">): Logger {
 
     if (period.count > MAX_REPETITIONS) return;
     const leftOut = period === last ? 0 : last.count - MAX_REPETITIONS;
-    logger[level](leftOut > 0 ? `${line} (${leftOut} repetitions were not logged)` : line);
+    const text = indented(line);
+    logger[level](leftOut > 0 ? `${text} (${leftOut} repetitions were not logged)` : text);
   };
   return {
     info: (line) => log("info", line),
     warn: (line) => log("warn", line),
     error: (line) => log("error", line),
   };
+}
+
+/** Indents further lines, and removes other control characters. Messages quote clients, which could otherwise forge a line of the log. */
+function indented(message: string): string {
+  return message.replaceAll(/[^\P{Cc}\n]/gu, " ").replaceAll(/\n(?! )/g, "\n  ");
 }

@@ -19,3 +19,13 @@ test("lines that alternate are logged three times a minute, then with the number
 
   expect(lines.join()).toBe("a,b,a,b,a,b,a (597 repetitions were not logged),a,c");
 });
+
+test("a text from a client cannot begin a line of the log", () => {
+  const lines: string[] = [];
+  const log = (line: string): void => void lines.push(line);
+  const logger = throttled({ info: log, warn: log, error: log }, { now: () => 0 });
+
+  logger.warn("refuses x\nforged\rforged\n    at reserve");
+
+  expect(lines).toEqual(["refuses x\n  forged forged\n    at reserve"]);
+});
