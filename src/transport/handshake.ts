@@ -222,7 +222,9 @@ async function welcomeAt(socket: FrameSocket, address: string): Promise<Introduc
  */
 async function answerTo(socket: FrameSocket): Promise<Answer> {
   try {
-    return parseAnswer(await socket.nextFrame());
+    const answer = parseAnswer(await socket.nextFrame());
+    if (answer.type === "refused") throwUnlessMember(socket);
+    return answer;
   } catch (error) {
     if (!isRaftError(error, "RAFT_CONNECTION_LOST")) throw error;
     const hint = socket.isEncrypted
@@ -231,6 +233,15 @@ async function answerTo(socket: FrameSocket): Promise<Answer> {
     const text = `${error.message} before it answered: ${hint}?`;
     throw new RaftError("RAFT_CONNECTION_LOST", text, { cause: error });
   }
+}
+
+/** A refusal can stop a member. An application could send one, because its certificate also works for a server. */
+function throwUnlessMember({ proof }: FrameSocket): void {
+  const { name, role } = proof.caller;
+  const reason =
+    role === "member" ? proof.checkClient(name)?.reason : `${name} has the role ${role}`;
+  if (reason === undefined) return;
+  throw new RaftError("RAFT_WRONG_NODE", `the other side is not a member: ${reason}`);
 }
 
 function checkPeer(

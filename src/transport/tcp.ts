@@ -432,7 +432,9 @@ export class TcpTransport implements Transport {
   /** Logs a problem with a connection, unless it is the same as the last one of this host and `name`. */
   #warn(socket: FrameSocket, problem: string, name = ""): void {
     const host = socket.remoteHost;
-    this.#context?.log.warn(`${host} ${name}`, `connections from ${host}: ${problem}`);
+    const { role, name: proven } = socket.proof.caller;
+    const source = role === "member" ? host : `the ${role} ${JSON.stringify(proven)} at ${host}`;
+    this.#context?.log.warn(`${source} ${name}`, `connections from ${source}: ${problem}`);
   }
 }
 
