@@ -30,8 +30,11 @@ export function memberArguments(protection: Protection, id: string, folder: stri
 export function clientCredentials(protection: Protection): Credentials {
   if (protection === "none") return {};
   if (protection === "secret") return { secret: createToken(SECRET, "client") };
-  const read = (name: string): Buffer => readFileSync(pathOf(name));
   return { tls: { cert: read("client.crt"), key: read("client.key"), ca: read("ca.crt") } };
+}
+
+function read(name: string): Buffer {
+  return readFileSync(pathOf(name));
 }
 
 function pathOf(name: string): string {

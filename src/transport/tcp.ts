@@ -186,12 +186,14 @@ export class TcpTransport implements Transport {
     if (certificateChannel.hasSubscribers) certificateChannel.publish({ member: name, endsAt });
     const now = clock.wallTime();
     if (now >= warnAt) {
+      // oxlint-disable-next-line no-restricted-globals -- This formats a date, and reads no clock.
+      const date = new Date(endsAt).toISOString();
       const days = Math.ceil((endsAt - now) / 86_400_000);
       const when =
         now >= endsAt ? "has expired" : `expires within ${days} ${days === 1 ? "day" : "days"}`;
       log.warn(
         "certificate",
-        `the certificate of this member or of its authority ${when}, at ${new Date(endsAt).toISOString()}: renew it`,
+        `the certificate of this member or of its authority ${when}, at ${date}: renew it`,
       );
     }
     this.#expiryTimer?.cancel();

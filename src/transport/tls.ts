@@ -91,17 +91,24 @@ export function expiryOf({ cert, ca }: TlsOptions): {
   readonly warnAt: number;
 } {
   const chain = certificatesIn(cert);
-  const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
-  const byEnd = (a: X509Certificate, b: X509Certificate): number => endOf(a) - endOf(b);
   // A renewed authority can be listed next to its former certificate.
   const issuers = certificatesIn(ca).filter((authority) => chain.at(-1)?.checkIssued(authority));
   const [first] = [...chain, ...issuers.toSorted(byEnd).slice(-1)].toSorted(byEnd);
   if (first === undefined) return { endsAt: Infinity, warnAt: Infinity };
-  const endsAt = endOf(first);
+  const endsAt = timeIn(first.validTo);
   return {
     endsAt,
-    warnAt: endsAt - Math.min(30 * 86_400_000, (endsAt - Date.parse(first.validFrom)) / 5),
+    warnAt: endsAt - Math.min(30 * 86_400_000, (endsAt - timeIn(first.validFrom)) / 5),
   };
+}
+
+function byEnd(a: X509Certificate, b: X509Certificate): number {
+  return timeIn(a.validTo) - timeIn(b.validTo);
+}
+
+function timeIn(date: string): number {
+  // oxlint-disable-next-line no-restricted-globals -- This parses a date, and reads no clock.
+  return Date.parse(date);
 }
 
 function unusable(cause: unknown): RaftError {

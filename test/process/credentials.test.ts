@@ -43,6 +43,15 @@ function load(db: KvClient, key: string): () => Promise<void> {
   };
 }
 
+function files(name: string, authorities: string | Buffer) {
+  const { cert, key } = certificate(name);
+  return { "tls-cert": cert, "tls-key": key, "tls-ca": authorities };
+}
+
+function renewed(id: string): string {
+  return id.replace("n1", "n1-renewed");
+}
+
 /** Starts three processes. `filesOf` returns the content of the file of each option. */
 async function processes(filesOf: (id: string) => Record<string, string | Buffer>) {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
@@ -135,11 +144,6 @@ test(
   async () => {
     const { ca } = certificate("n1");
     const both = [ca, certificate("n1", "other-ca").ca].join("");
-    const files = (name: string, authorities: string | Buffer) => {
-      const { cert, key } = certificate(name);
-      return { "tls-cert": cert, "tls-key": key, "tls-ca": authorities };
-    };
-    const renewed = (id: string): string => id.replace("n1", "n1-renewed");
     const cluster = await processes((id) => files(id, ca));
     const shop = client({ endpoints: cluster.endpoints, tls: certificate("client") });
     const finish = load(shop, "count");

@@ -262,12 +262,12 @@ describe.each([
 
   test("a TLS session cannot be resumed without the credentials", async () => {
     const n1 = await TestNode.start("n1", member("n1"));
-    const { options } = new Security(client, "client").waysToDial(undefined)[0]!;
+    const [way] = new Security(client, "client").waysToDial(undefined);
     const open = (more: ConnectionOptions) =>
       connectTls({ ...more, host: "127.0.0.1", port: n1.port })
         .on("error", () => undefined)
         .resume();
-    const first = open(options);
+    const first = open({ ...way?.options });
     const [session] = (await once(first, "session")) as [Buffer];
     first.destroy();
 
