@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 import { messageOf } from "../../errors.ts";
-import { serveHttp } from "../../http/index.ts";
+import { openApiDocument, serveHttp } from "../../http/index.ts";
 import type { HttpServerOptions } from "../../http/index.ts";
 import { KvClient } from "../../kv/index.ts";
 import { TcpClientLink } from "../../transport/tcp.ts";
@@ -44,7 +44,9 @@ Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C e
     )
     .option("--insecure", "listen beyond loopback without HTTPS or without a token")
     .addOption(integerOption("--timeout <MS>", TIMEOUT, DURATION))
+    .option("--openapi", "only print the OpenAPI document of all calls")
     .action(async (flags) => {
+      if (flags.openapi === true) return print(JSON.stringify(openApiDocument(), undefined, 2));
       const { listen, tokenFile, httpsCert, httpsKey, allowHost, insecure } = flags;
       if ((httpsCert === undefined) !== (httpsKey === undefined))
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
