@@ -1,9 +1,10 @@
 /**
- * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT` or `load-process.js quorate FOLDER PROTECTION ENDPOINT...`, where
- * FOLDER has the build of the client.
+ * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT`, `load-process.js http quorate|etcd PORT` or
+ * `load-process.js quorate FOLDER PROTECTION ENDPOINT...`, where FOLDER has the build of the client.
  */
 
 import { BareTarget } from "./bare/target.ts";
+import { HttpTarget } from "./http/target.ts";
 import { clientsOf } from "./quorate/build.ts";
 import { clientCredentials } from "./quorate/protection.ts";
 import type { Protection } from "./quorate/protection.ts";
@@ -23,6 +24,7 @@ tellParent({ type: "ready" });
 async function targetOf(): Promise<Target> {
   const [first = "", protection, ...endpoints] = args;
   if (kind === "bare") return new BareTarget(first);
+  if (kind === "http") return new HttpTarget(first, Number(args[1]));
   if (kind === "redis") return new RedisTarget(first);
   return new QuorateTarget(
     await clientsOf(first, clientCredentials(protection as Protection)),

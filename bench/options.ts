@@ -9,6 +9,7 @@ export const SECTIONS = [
   "reads",
   "latency",
   "sockets",
+  "http",
   "locks",
   "jobs",
   "watch",

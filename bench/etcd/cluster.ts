@@ -84,13 +84,21 @@ export class EtcdSystem implements SingleServer, Replicated {
     return Child.start(this.#tools.loadProgram, ["watch", String(clients), ...this.#addresses]);
   }
 
+  /** Returns the URL for the clients of the leader. */
+  async leaderUrl(): Promise<string> {
+    const urls = this.#urls;
+    await writeToAny(urls);
+    const url = urls[(await Promise.all(urls.map(isLeader))).indexOf(true)];
+    if (url === undefined) throw new Error("no member of etcd leads");
+    return url;
+  }
+
   /** Later writes go to the other members, so that none waits for a connection to the dead one. */
   async findLeader(): Promise<Leader> {
-    const urls = this.#members.map((_, n) => this.#clientUrl(n));
-    await writeToAny(urls);
-    const at = (await Promise.all(urls.map(isLeader))).indexOf(true);
+    const urls = this.#urls;
+    const at = urls.indexOf(await this.leaderUrl());
     const member = this.#members[at];
-    if (member?.pid === undefined) throw new Error("no member of etcd leads");
+    if (member?.pid === undefined) throw new Error("the leader of etcd is not running");
     return {
       pid: member.pid,
       write: () => writeToAny(urls.toSpliced(at, 1)),
@@ -146,7 +154,11 @@ export class EtcdSystem implements SingleServer, Replicated {
   }
 
   get #addresses(): string[] {
-    return this.#members.map((_, n) => this.#clientUrl(n).replace("http://", ""));
+    return this.#urls.map((url) => url.replace("http://", ""));
+  }
+
+  get #urls(): string[] {
+    return this.#members.map((_, n) => this.#clientUrl(n));
   }
 
   async #end(): Promise<void> {

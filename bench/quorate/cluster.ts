@@ -27,7 +27,7 @@ const IMPATIENT = { retryBaseMs: 2, retryMaxMs: 10 };
 
 export class QuorateSystem implements SingleServer, Replicated {
   readonly name: Build["name"];
-  readonly #build: Build;
+  readonly build: Build;
   readonly #connect: Connect;
   readonly #protection: Protection;
   readonly #folder = scratchFolder("bench-quorate");
@@ -44,7 +44,7 @@ export class QuorateSystem implements SingleServer, Replicated {
   ) {
     this.#protection = protection;
     this.name = build.name;
-    this.#build = build;
+    this.build = build;
     this.#connect = connect;
     this.#peers = peers;
   }
@@ -86,7 +86,7 @@ export class QuorateSystem implements SingleServer, Replicated {
   }
 
   connect(options: Partial<ClientOptions> = {}): KvClient {
-    return this.#connect({ endpoints: this.#endpoints, ...options });
+    return this.#connect({ endpoints: this.endpoints, ...options });
   }
 
   /** Starts one of the first members. It does not listen yet when this resolves. */
@@ -98,7 +98,7 @@ export class QuorateSystem implements SingleServer, Replicated {
   /** Starts another member with an empty disk. Returns a function that adds it to the cluster, and resolves when it has all data. */
   async launchNew(id: string): Promise<() => Promise<void>> {
     const address = `127.0.0.1:${await freeBasePort(1)}`;
-    await this.#run(id, ["--join", this.#endpoints.join(), "--address", address]);
+    await this.#run(id, ["--join", this.endpoints.join(), "--address", address]);
     await using newcomer = this.connect({ endpoints: [address] });
     // Its start must not count as a block of its event loop.
     await newcomer.status({ timeoutMs: PATIENCE_MS });
@@ -128,20 +128,20 @@ export class QuorateSystem implements SingleServer, Replicated {
   }
 
   async measure(job: Job): Promise<Measured> {
-    const { folder } = this.#build;
+    const { folder } = this.build;
     this.#load ??= await Child.node(
       "load-process.js",
       "quorate",
       folder,
       this.#protection,
-      ...this.#endpoints,
+      ...this.endpoints,
     );
     return measureWith(this.#load, this.pids, job);
   }
 
   /** Starts a process with clients that watch a key; see `WatchJob`. */
   startWatchers(clients: number): Promise<Child> {
-    const args = [this.#build.folder, String(clients), ...this.#endpoints];
+    const args = [this.build.folder, String(clients), ...this.endpoints];
     return Child.node("quorate/watch-process.js", ...args);
   }
 
@@ -182,14 +182,14 @@ export class QuorateSystem implements SingleServer, Replicated {
     removeScratch(this.#folder);
   }
 
-  get #endpoints(): string[] {
+  get endpoints(): string[] {
     return [...this.#peers.values()];
   }
 
   async #run(id: string, options: readonly string[]): Promise<void> {
     const node = ["node", "--id", id, "--data", join(this.#folder, id), ...options];
     node.push(...memberArguments(this.#protection, id, this.#folder));
-    const args = ["--expose-gc", "--import", PROBE, commandOf(this.#build), ...node];
+    const args = ["--expose-gc", "--import", PROBE, commandOf(this.build), ...node];
     this.#members.set(id, await Child.start(process.execPath, args));
   }
 }

@@ -16,6 +16,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   reads: "Linearizable reads of clients that share 8 connections",
   latency: "Writes that are sent at a fixed rate",
   sockets: "Writes of clients that each have a connection",
+  http: "Writes as JSON over HTTP: one quorate http, and the gateway of etcd's leader",
   locks: "Locks that are taken and released",
   jobs: "Jobs that are added, run and finished; the latency ends when the handler starts",
   watch: "A change of a key, until the clients that watch it have received it",

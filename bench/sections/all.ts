@@ -18,6 +18,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   reads: loads.measureReads,
   latency: loads.measureLatency,
   sockets: loads.measureSockets,
+  http: loads.measureHttp,
   locks: loads.measureLocks,
   jobs: loads.measureJobs,
   watch: measureWatch,

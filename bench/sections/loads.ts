@@ -1,6 +1,7 @@
 /** The sections that measure the rate and the latency of a load. */
 
 import type { Clusters } from "../clusters.ts";
+import { behindHttp, gatewayOf } from "../http/system.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { Job } from "../load/job.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
@@ -9,6 +10,8 @@ import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run } from "../run.ts";
 import { variantOf } from "../system.ts";
 import type { System } from "../system.ts";
+
+const HTTP_CONNECTIONS = 64;
 
 /** Number of clients that take and release locks. Each has its own connection and its own lease. */
 const LOCK_CLIENTS = 64;
@@ -46,6 +49,18 @@ export async function measureLatency(run: Run, clusters: Clusters): Promise<void
 
 export async function measureSockets(run: Run, clusters: Clusters): Promise<void> {
   await withClients(run, await writers(clusters), "writes", (connections) => ({ connections }));
+}
+
+export async function measureHttp(run: Run, clusters: Clusters): Promise<void> {
+  const systems: System[] = [];
+  for (const each of await clusters.quorate())
+    systems.push(...(await clusters.add(behindHttp(each))));
+  for (const each of await clusters.etcd()) systems.push(...(await clusters.add(gatewayOf(each))));
+  await run.measureLoad(systems, {
+    what: "writes",
+    load: { count: HTTP_CONNECTIONS, unit: "connections" },
+    job: { concurrency: HTTP_CONNECTIONS },
+  });
 }
 
 export async function measureLocks(run: Run, clusters: Clusters): Promise<void> {

@@ -54,8 +54,9 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
   expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
 }, 120_000);
 
-test("locks, jobs, watches, busy clusters, embedded members and the core are measured", async () => {
+test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core are measured", async () => {
   const sections = [
+    "http",
     "locks",
     "jobs",
     "watch",
