@@ -16,7 +16,7 @@ export interface ApplicationOptions {
   readonly endpoints: readonly string[];
 }
 
-/** Runs a program in several processes. One that is killed is started again, as a process manager does. */
+/** Runs a JavaScript or Python program in several processes. One that is killed is started again, as a process manager does. */
 export class Applications {
   /** A message for each application that has ended unexpectedly. */
   readonly problems: string[] = [];
@@ -37,7 +37,8 @@ export class Applications {
   }
 
   start(application: number): void {
-    const child = fork(this.#program, [JSON.stringify({ application, ...this.#options })]);
+    const runner = this.#program.endsWith(".py") ? { execPath: "python3", execArgv: [] } : {};
+    const child = fork(this.#program, [JSON.stringify({ application, ...this.#options })], runner);
     this.#running.set(application, child);
     child.on("message", (message) => this.messages.push(message));
     child.once("exit", (code, signal) => {

@@ -6,7 +6,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import { KvClient } from "../../dist/src/kv/index.js";
 
-const { server, ttlMs, endpoints } = JSON.parse(process.argv[2]);
+const { application, server, ttlMs, endpoints, concurrency } = JSON.parse(process.argv[2]);
 const client = KvClient.connect({ endpoints, leaseTtlMs: ttlMs });
 const stopping = new AbortController();
 const { signal } = stopping;
@@ -22,7 +22,7 @@ subscribe("quorate:job", (event) => {
 const work = (queue) => {
   const call = async (job, tx) => {
     const { order } = job.data;
-    const query = new URLSearchParams({ order, key: job.id, attempt: job.attempt });
+    const query = new URLSearchParams({ application, order, key: job.id, attempt: job.attempt });
     const response = await fetch(`${server}/${queue}?${query}`, { signal: job.signal });
     const text = await response.text();
     if (!response.ok) throw new Error(`the service has failed with the status ${response.status}`);
@@ -30,7 +30,7 @@ const work = (queue) => {
     if (text === "block") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * ttlMs);
     tx.increment(`done/${queue}/${order}`);
   };
-  return client.queue(queue).work(call, { graceMs: 1_000, signal });
+  return client.queue(queue).work(call, { concurrency, graceMs: 1_000, signal });
 };
 
 await Promise.all(["mail", "invoice", "stock"].map(work));
