@@ -135,7 +135,7 @@ export class Guard {
   #refuse({ role, action }: Privilege): RaftError {
     const problem = `may not ${action}: that needs the role ${role}`;
     // The logger limits repetitions of a line. With the port, each new connection would get around that.
-    const host = this.#remote.replace(/:\d+(?= |$)/, "");
+    const host = this.#remote.replaceAll(/(?<=\]|\.\d+):\d+/g, "");
     this.#logger.warn(`RAFT_FORBIDDEN: ${this.#describe(host)} ${problem}`);
     return rejection("RAFT_FORBIDDEN", `${nameOf(this.#caller)} ${problem}`);
   }

@@ -71,6 +71,8 @@ export interface AcceptedClient extends Origin {
   readonly type: "client";
   readonly caller: Caller;
   readonly relayTo?: string | undefined;
+  /** The address for logs, if it is not that of the socket. */
+  readonly remote?: string;
 }
 
 /** One side has refused the other one. The connection is still open, so that the refusal can leave. */
@@ -147,7 +149,8 @@ function relayedClient(
   const refusal = socket.proof.checkMember(member) ?? socket.proof.checkClient(name);
   if (refusal !== undefined) return refuse(socket, `to serve ${name} through ${member}`, refusal);
   const role = stated === "member" || stated === "operator" ? stated : "application";
-  return { type: "client", host, process, caller: { name, role } };
+  const remote = `${host} through ${socket.remote}`;
+  return { type: "client", host, process, caller: { name, role }, remote };
 }
 
 /** Performs the handshake of a member that passes a client on to the member `expected`. Rejects like `greetAs`. */

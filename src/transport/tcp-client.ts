@@ -97,6 +97,7 @@ function stopped(): RaftError {
 }
 
 export class TcpConnection implements Connection {
+  readonly remote: string;
   readonly caller: Caller;
   readonly relayTo: string | undefined;
   /** Time of the last frame in either direction, or of the handshake. */
@@ -112,8 +113,9 @@ export class TcpConnection implements Connection {
     socket: FrameSocket,
     clock: Clock,
     greeting?: Frame,
-    other: Pick<Connection, "caller" | "relayTo"> = socket.proof,
+    other: Pick<Connection, "caller" | "relayTo"> & { readonly remote?: string } = socket.proof,
   ) {
+    this.remote = other.remote ?? socket.remote;
     this.caller = other.caller;
     this.relayTo = other.relayTo;
     socket.limit(CLIENT_LIMITS);
@@ -145,10 +147,6 @@ export class TcpConnection implements Connection {
     const greeting = this.#greeting;
     this.#greeting = undefined;
     if (greeting !== undefined) this.#socket.send(greeting);
-  }
-
-  get remote(): string {
-    return this.#socket.remote;
   }
 
   get bufferedBytes(): number {

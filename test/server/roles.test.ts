@@ -16,6 +16,7 @@ import {
   stamped,
 } from "../../src/kv/protocol/commands.ts";
 import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
+import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
 import { queries } from "../../src/kv/protocol/queries.ts";
 import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
 import { storeRights } from "../../src/kv/rights.ts";
@@ -41,6 +42,12 @@ const shop: Caller = { name: "shop", role: "application" };
 const blog: Caller = { name: "blog", role: "application" };
 const ann: Caller = { name: "ann", role: "operator" };
 
+const counter = defineMachine("counter", {
+  tables: { counts: table<number>() },
+  commands: { set: ({ counts }, count: number) => counts.set("k", count) },
+  queries: { count: ({ counts }) => counts.get("k") },
+});
+
 /** A real member with the store, whose clients can be any caller. */
 class World {
   readonly clock = new ManualClock();
@@ -59,7 +66,7 @@ class World {
   async restart(): Promise<void> {
     const { clock } = this;
     if (this.#node !== undefined) await clock.settle(this.#node.stop());
-    const store = kvStore({ clock });
+    const store = kvStore({ clock, machines: [counter] });
     const record = (line: string): void => void this.log.push(line);
     const starting = RaftNode.start({
       id: "n1",
@@ -322,6 +329,24 @@ test("an application cannot close the session of another client without its key"
   await world.send(shop, propose({ type: "close", sessionKey: 8n, sessionId }));
   const response = await world.send(ann, numbered(encodeCommand(get), sessionId));
   expect(response).toMatchObject({ value: [expect.any(Number), { status: "ok" }] });
+});
+
+test("an application calls machines, runs jobs and uses locks without a refusal", async () => {
+  const world = await World.start();
+  const client = world.client(shop);
+  const queue = client.queue<number, number>("q");
+  const use = async (): Promise<unknown> => {
+    void queue.work(({ data }) => client.lock("l").run(() => data + 1));
+    const { id } = await queue.enqueue(1);
+    await client.use(counter).set(await queue.result(id));
+    await client.put("k", "v", { ttlMs: 1000 });
+    const count = await client.use(counter).count();
+    await client.close();
+    return count;
+  };
+  expect(await world.clock.settle(use())).toBe(2);
+  expect(await world.clock.settle(world.client(ann).listLeases())).toEqual([]);
+  expect(world.log).toEqual([]);
 });
 
 test("a refused call of a client rejects at once, and its other calls go on", async () => {

@@ -39,9 +39,10 @@ async function setUp() {
 test("the leader sees the name and the role in the token of the client, and not those of the relay", async () => {
   const { n2 } = await setUp();
 
-  const { caller, relayTo } = await n2.clients.until();
+  const { caller, relayTo, remote } = await n2.clients.until();
 
   expect([caller, relayTo]).toEqual([{ name: "shop", role: "application" }, undefined]);
+  expect(remote).toMatch(/^127.0.0.1 through 127.0.0.1:\d+$/);
 });
 
 test("the connection ends if only the leader revokes the name of the client", async () => {
