@@ -411,13 +411,15 @@ export class TcpTransport implements Transport {
     origin: AcceptedClient,
   ): PeerRefusal | undefined {
     const connection = new TcpConnection(socket, context.clock, welcome(context), origin);
+    // The node may call `relay` at once, which needs the origin.
+    this.#clients.set(connection, origin);
     const client = context.handler.onClient(connection);
     if (client === undefined) {
+      this.#clients.delete(connection);
       const reason = `${context.name} serves no clients: start it with ...kvStore() or ...withClients(stateMachine)`;
       return { code: "RAFT_HANDSHAKE_REFUSED", reason };
     }
     connection.greet();
-    this.#clients.set(connection, origin);
     connection.serve(client, (error) => {
       this.#clients.delete(connection);
       if (error !== undefined)
