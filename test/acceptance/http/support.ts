@@ -16,7 +16,7 @@ import {
 } from "../../cli/support.ts";
 import { ROOT, Running } from "../../support/example.ts";
 
-export const TOKEN = "a-token-for-the-tests-of-python-and-nginx";
+const TOKEN = "a-token-for-the-tests-of-python-and-nginx";
 
 /** Debian puts nginx into a folder that is not in the PATH of normal users. */
 const PATH = `${process.env["PATH"]}:/usr/sbin`;
@@ -28,7 +28,7 @@ function mustHave(program: "nginx" | "python3", versionFlag: string): void {
 }
 
 /** A `quorate http` process, which keeps its port when it is started again. */
-export class Server {
+class Server {
   readonly port: number;
   readonly #args: readonly string[];
   #program: Program | undefined;
