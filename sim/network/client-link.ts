@@ -21,8 +21,6 @@ export class ClientNetwork {
   readonly #actors: Actor[] = [];
   readonly #pipes = new Set<Pipe>();
   readonly #rng: Rng;
-  /** Number of connections that nodes have passed on. */
-  relays = 0;
 
   constructor(network: SimNetwork, nodes: number, seed: number = 0) {
     this.network = network;
@@ -107,7 +105,6 @@ export class ClientNetwork {
         if (server === undefined) return fail();
         pipe.member.serve(server);
         pipe.client.serve(handler);
-        this.relays += 1;
         resolve(pipe.client);
       });
     });

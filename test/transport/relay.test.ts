@@ -69,6 +69,7 @@ test("the connection to the leader ends with that of the client", async () => {
   client.close();
 
   await n2.clientEnds.until();
+  expect(n2.clientEnds.items).toHaveLength(1);
 });
 
 test("the leader has to wait for a client that does not read, and the relay loses no frame", async () => {
