@@ -1,15 +1,13 @@
 /** `quorate http`: serves the store over HTTP and JSON. */
 
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import type { Command } from "commander";
-import { messageOf } from "../../errors.ts";
 import { openApiDocument, serveHttp } from "../../http/index.ts";
 import type { HttpServerOptions } from "../../http/index.ts";
 import { KvClient } from "../../kv/index.ts";
-import { TcpClientLink } from "../../transport/tcp.ts";
+import { createToken, TcpClientLink } from "../../transport/tcp.ts";
 import { clientSettings, connecting, DURATION, integerOption } from "../arguments.ts";
-import { itemsOf, textOption } from "../arguments.ts";
+import { contentOf, itemsOf, textOption } from "../arguments.ts";
 import type { ClientSettings } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print } from "../terminal.ts";
@@ -50,11 +48,11 @@ Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C e
       const { listen, tokenFile, httpsCert, httpsKey, allowHost, insecure } = flags;
       if ((httpsCert === undefined) !== (httpsKey === undefined))
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
-      const [cert, key] = [textIn("https-cert", httpsCert), textIn("https-key", httpsKey)];
+      const [cert, key] = [contentOf("https-cert", httpsCert), contentOf("https-key", httpsKey)];
       await serve(clientSettings(flags), {
         listen,
         insecure,
-        token: textIn("token-file", tokenFile)?.trim(),
+        token: contentOf("token-file", tokenFile)?.trim(),
         hosts: allowHost === undefined ? undefined : itemsOf(allowHost),
         tls: cert === undefined || key === undefined ? undefined : { cert, key },
       });
@@ -65,7 +63,7 @@ Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C e
 async function serve(settings: ClientSettings, options: HttpServerOptions): Promise<void> {
   const { credentials, ...rest } = settings;
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
-  const client = KvClient.connect({ ...rest, link: new TcpClientLink(credentials) });
+  const client = KvClient.connect({ ...rest, link: new TcpClientLink(asApplication(credentials)) });
   try {
     const server = await serveHttp(client, options);
     print(`Listening on ${server.url}`);
@@ -76,10 +74,14 @@ async function serve(settings: ClientSettings, options: HttpServerOptions): Prom
   }
 }
 
-function textIn(option: string, path: string | undefined): string | undefined {
-  try {
-    return path === undefined ? undefined : readFileSync(path, "utf8");
-  } catch (error) {
-    throw new UsageError(`--${option} cannot be used: ${messageOf(error)}`);
-  }
+/** Replaces a secret by the token of an application. All servers use the same name, because a lease belongs to a name. */
+function asApplication(credentials: ClientSettings["credentials"]): ClientSettings["credentials"] {
+  const { secret = process.env["QUORATE_SECRET"], tls } = credentials;
+  const all = tls === undefined ? String(secret ?? "").match(/[^\s,]+/g) : null;
+  if (all === null) return credentials;
+  return {
+    secret: all.map((each) =>
+      each.startsWith("quorate-token.") ? each : createToken(each, "http"),
+    ),
+  };
 }
