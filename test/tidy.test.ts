@@ -201,6 +201,7 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 test.each([
   ["test/core/RULES.md", "(?<!store |embedding |http )\\brules?"],
   ["test/embedding/RULES.md", "embedding rules?"],
+  ["test/http/RULES.md", "http rules?"],
   ["test/kv/RULES.md", "store rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {
   const known = rulesIn(list);
@@ -208,6 +209,7 @@ test.each([
 });
 
 test.each([
+  ["test/http/RULES.md", "http rules?"],
   ["test/kv/RULES.md", "store rules?"],
   ["test/embedding/RULES.md", "embedding rules?"],
 ])("a test cites each rule in %s", (list, name) => {

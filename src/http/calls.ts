@@ -105,10 +105,9 @@ export function ended(request: number): Error {
 /** Time in milliseconds after which a worker asks a new leader again. */
 const RETRY_MS = 20;
 
-export async function claimedJobs(context: Context, worker: WorkerId, after: number) {
-  const { client, store } = context;
+export async function claimedJobs({ store, startPoll }: Context, worker: WorkerId, after: number) {
   const { timeline } = store;
-  const poll = context.startPoll();
+  const poll = startPoll();
   const query = { type: "worker", ...worker, after } as const;
   try {
     for (;;) {
@@ -123,8 +122,7 @@ export async function claimedJobs(context: Context, worker: WorkerId, after: num
         }));
         return { jobs: all, after: last.claim };
       }
-      // Only the leader sends jobs, and this server may get no write that would take its client there.
-      await client.waitForLeader({ signal: poll.signal });
+      // The leader is changing, and only a leader sends jobs.
       await poll.sleep(RETRY_MS);
     }
   } catch (error) {

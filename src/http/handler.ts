@@ -224,8 +224,8 @@ export class Front {
   readonly #inTurn: Context["inTurn"] = (read) => {
     const before = this.#turns.length === MAX_STATES ? this.#turns.shift() : undefined;
     const turn = Promise.resolve(before).then(read);
-    const forget = (): undefined => undefined;
-    this.#turns.push(turn.then(forget, forget));
+    // The line must not keep the result in memory.
+    this.#turns.push(Promise.allSettled([turn]).then(() => undefined));
     return turn;
   };
 

@@ -257,7 +257,7 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
   const { members, front, client } = await start();
   const reserve = { machine: "seats", name: "reserve", arguments: ["A1", "ann"] };
 
-  expect(await front.call("machines/call", reserve)).toEqual({ index, value: "A1" });
+  expect(await front.call("machines/call", reserve)).toEqual({ index, value: "ann" });
 
   expect(await client.use(seats).owner("A1")).toBe("ann");
   const { lastIndex } = members;

@@ -6,7 +6,7 @@ import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { text } from "node:stream/consumers";
-import { expect, onTestFinished, vi } from "vitest";
+import { onTestFinished, vi } from "vitest";
 import { POLL_MS } from "../../src/http/handler.ts";
 import { serveHttp } from "../../src/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../src/http/index.ts";
@@ -27,7 +27,7 @@ export const seats = defineMachine("seats", {
       const owner = owners.get(seat);
       if (owner !== undefined) throw Object.assign(new Error("taken"), { code: "TAKEN", owner });
       owners.set(seat, user);
-      return seat;
+      return user;
     },
   },
   queries: { owner: ({ owners }, seat: string) => owners.get(seat) },
@@ -74,6 +74,10 @@ export class Members {
   /** The highest index in any log. */
   get lastIndex(): number {
     return Math.max(...this.nodes.map((node) => node.status().lastIndex));
+  }
+
+  get term(): number {
+    return Math.max(...this.nodes.map((node) => node.status().currentTerm));
   }
 
   client(options: Partial<KvClientOptions> = {}): KvClient {
@@ -123,8 +127,8 @@ export class Caller {
   /** Returns the body of an answer that must have the status 200. */
   async call(name: string, body: unknown): Promise<Answer["body"]> {
     const answer = await this.post(name, body);
-    expect(answer.status, `${name}: ${JSON.stringify(answer.body).slice(0, 500)}`).toBe(200);
-    return answer.body;
+    if (answer.status === 200) return answer.body;
+    throw new Error(`${name} has the status ${answer.status}: ${JSON.stringify(answer.body)}`);
   }
 
   async grant(ttlMs = 60_000): Promise<string> {
@@ -164,8 +168,8 @@ export async function statusOn(socket: Socket): Promise<number> {
   return Number(answer.split(" ")[1]);
 }
 
-/** The callbacks of pending timers, with their delays. */
-type Timers = Map<() => void, number>;
+/** The callbacks of pending timers, with their delays. Those with the delay `heldMs` never fire by themselves. */
+type Timers = Map<() => void, number> & { heldMs?: number };
 
 /** A server whose timers can fire early, so that tests need not wait for them. */
 export class Front extends Caller {
@@ -183,8 +187,13 @@ export class Front extends Caller {
     return [...this.#timers].filter(([, ms]) => ms === delayMs).map(([fire]) => fire);
   }
 
+  /** From now on, polls only end when `endPolls` is called or something happens, however slow the test is. */
+  holdPolls(): void {
+    this.#timers.heldMs = POLL_MS;
+  }
+
   async untilPolls(count: number): Promise<void> {
-    await vi.waitFor(() => expect(this.timers().length).toBe(count), PATIENCE);
+    await vi.waitUntil(() => this.timers().length === count, PATIENCE);
   }
 
   /** Waits for this number of polls, and lets their time pass. */
@@ -204,7 +213,7 @@ function clockWith(timers: Timers): Clock {
       cancel();
       callback();
     };
-    const timer = systemClock.setTimer(delayMs, fire);
+    const timer = systemClock.setTimer(delayMs === timers.heldMs ? Infinity : delayMs, fire);
     timers.set(fire, delayMs);
     return { cancel };
   };
