@@ -46,12 +46,7 @@ const ENTRY_OVERHEAD_BYTES = 64;
 
 /** Returns the size in bytes that counts for each limit in `RaftOptions`. */
 export function sizeOf(entry: Entry): number {
-  return entry.kind === "command" ? sizeOfCommand(entry.payload) : ENTRY_OVERHEAD_BYTES;
-}
-
-/** Returns the size of the entry for this command. */
-export function sizeOfCommand(payload: Uint8Array): number {
-  return payload.length + ENTRY_OVERHEAD_BYTES;
+  return (entry.kind === "command" ? entry.payload.length : 0) + ENTRY_OVERHEAD_BYTES;
 }
 
 export function createLog(stored: StoredState): Log {

@@ -41,8 +41,8 @@ export interface RaftOptions {
   /** No further entries are sent to a follower while this many bytes are in flight to it. */
   readonly maxInflightBytes: number;
   /**
-   * Maximum size of the uncommitted commands that a leader has accepted; it refuses further ones as
-   * `overloaded`. A single command may be larger.
+   * Size of the uncommitted commands from which on a leader refuses further ones as `overloaded`. The
+   * last command that it accepts may exceed this limit.
    */
   readonly maxUncommittedBytes: number;
   /**

@@ -4,7 +4,7 @@ import { assert } from "./assert.ts";
 import { clusterTimeNow } from "./cluster-time.ts";
 import { commitOwnTerm, notifyLateFollower } from "./commit.ts";
 import { send } from "./durability.ts";
-import { append, lastAtMost, sizeOf, sizeOfCommand, tailEntries, termAt } from "./log.ts";
+import { append, lastAtMost, sizeOf, tailEntries, termAt } from "./log.ts";
 import type { AppendEntriesRefusal } from "./message.ts";
 import { advanceMatch, becomeProbe, becomeReplicate, becomeSnapshot, sent } from "./progress.ts";
 import type { Progress } from "./progress.ts";
@@ -20,7 +20,7 @@ export function onPropose(state: RaftState, input: Input & { type: "propose" }):
   let accepted = 0;
   let refusal: Refusal | undefined;
   for (const payload of input.commands) {
-    refusal = refusalOf(state, payload);
+    refusal = refusalOf(state);
     if (refusal !== undefined) break;
     appendCommand(state, payload);
     accepted += 1;
@@ -94,14 +94,12 @@ export function probeForLostAppends(state: RaftState, progress: Progress): void 
   sendAppend(state, progress, []);
 }
 
-function refusalOf(state: RaftState, payload: Uint8Array): Refusal | undefined {
+function refusalOf(state: RaftState): Refusal | undefined {
   const { leadership, options } = state;
   if (leadership === undefined) return "not leader";
   if (leadership.transfer !== undefined) return "transferring";
-  // A single command is always accepted: otherwise a command above the limit could never be committed.
-  const { uncommittedBytes } = leadership;
-  const size = uncommittedBytes + sizeOfCommand(payload);
-  return uncommittedBytes > 0 && size > options.maxUncommittedBytes ? "overloaded" : undefined;
+  // The size of the new command does not count. Otherwise a steady stream of small commands could keep a large one out forever.
+  return leadership.uncommittedBytes >= options.maxUncommittedBytes ? "overloaded" : undefined;
 }
 
 function appendCommand(state: RaftState, payload: Uint8Array): void {

@@ -350,8 +350,14 @@ test("rule 35: a command that is larger than maxUncommittedBytes is accepted, an
   ]);
 });
 
-test("rule 35: a leader accepts at most maxUncommittedBytes, including the overhead of the entries", () => {
-  const a = leaderInAgreement({ options: { maxUncommittedBytes: 3 * ENTRY - 1 } });
+test("rule 35: a large command is accepted while a small one is uncommitted, so a steady writer cannot keep it out", () => {
+  const a = leaderInAgreement({ options: { maxUncommittedBytes: 2 * ENTRY } });
+  a.propose("1:2").propose("large".repeat(100));
+  expect(a.proposed.at(-1)).toMatchObject({ accepted: 1, refusal: undefined });
+});
+
+test("rule 35: a leader accepts commands until it has maxUncommittedBytes, including the overhead of the entries", () => {
+  const a = leaderInAgreement({ options: { maxUncommittedBytes: 2 * ENTRY } });
   a.propose("1:2", "1:3", "1:4", "1:5");
   expect(a.proposed).toMatchObject([{ accepted: 2, refusal: "overloaded" }]);
   expect(a.state.leadership?.uncommittedBytes).toBe(2 * ENTRY);

@@ -84,7 +84,7 @@ test("rule 70: a follower rejects a command and names the leader", async () => {
 test("rule 70: a command that is too large, or too many, is rejected with a specific code", async () => {
   const cluster = await Cluster.start({
     node: {
-      tuning: { checkQuorum: false, maxUncommittedBytes: 1000 },
+      tuning: { checkQuorum: false, maxUncommittedBytes: 500 },
       limits: { maxCommandBytes: 600 },
     },
   });
