@@ -49,7 +49,7 @@ export function jsonIn(body: Buffer): unknown {
 }
 
 /** Returns the shape of a field that needs no conversion. */
-export function plain<Value>(rule: Rule<Value>, schema: Schema): Shape<NonNullable<Value>> {
+function plain<Value>(rule: Rule<Value>, schema: Schema): Shape<NonNullable<Value>> {
   return {
     schema,
     read(name, json) {
