@@ -139,6 +139,16 @@ describe("a secret", () => {
     );
   });
 
+  test.each<[string, (text: never) => unknown]>([
+    ["the options of a transport", (text) => new TcpTransport(text)],
+    ["the options of a link", (text) => new TcpClientLink(text)],
+    ["tls", (tls) => new TcpClientLink({ tls })],
+    ["new credentials", (text) => new TcpTransport({ secret }).setCredentials(text)],
+  ])("a secret in place of %s is not in the error", (_, use) => {
+    expect(() => use(next as never)).toThrow("must be an object");
+    expect(() => use(next as never)).not.toThrow(next);
+  });
+
   test("a printed transport or link does not show the secret", () => {
     const both = [new TcpTransport({ secret }), new TcpClientLink({ secret })];
 
