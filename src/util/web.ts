@@ -13,6 +13,9 @@ export const MAX_BODY_BYTES: number = 8 * 2 ** 20;
 /** Maximum time in milliseconds to send a request. */
 export const REQUEST_WITHIN_MS = 10_000;
 
+/** Number of chunks of a body that are joined. Each one needs hundreds of bytes of memory, even if it contains only one. */
+const CHUNKS_PER_JOIN = 256;
+
 /**
  * Resolves with the body of a request. Rejects with `RAFT_TOO_LARGE`, `RAFT_TIMEOUT`, `RAFT_CONNECTION_LOST`, or the error that `refusalAt`
  * returns for the number of bytes so far. The rest of the body is then discarded, so that the caller can finish and read the answer.
@@ -25,10 +28,13 @@ export function readBody(
   if (Number(request.headers["content-length"]) > MAX_BODY_BYTES) return Promise.reject(tooLarge());
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
+    let joined = 0;
     let length = 0;
     const add = (chunk: Buffer): void => {
       length += chunk.length;
       chunks.push(chunk);
+      if (chunks.length - joined === CHUNKS_PER_JOIN)
+        joined = chunks.push(Buffer.concat(chunks.splice(joined)));
       const refusal = length > MAX_BODY_BYTES ? tooLarge() : refusalAt(length);
       if (refusal !== undefined) fail(refusal);
     };
