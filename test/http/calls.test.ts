@@ -232,6 +232,18 @@ test("a server whose client is at a follower delivers jobs, although it gets no 
   expect((await other.call("workers/jobs", worker))["jobs"]).toMatchObject([{ id: "j" }]);
 });
 
+test("the job of a worker whose lease has ended names the holder of the lease", async () => {
+  const { front, client } = await start();
+  const { lease } = await front.call("leases/grant", { holder: "mailer-7" });
+  await client.queue("q").enqueue(1, { id: "j", maxAttempts: 1 });
+  await front.call("workers/start", { lease, request: 1, queue: "q" });
+
+  await front.call("leases/end", { lease });
+
+  const job = await client.queue("q").get("j");
+  expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
+});
+
 test("a job has the options of its request, and its dates are texts", async () => {
   const { front } = await start();
   const job = {

@@ -4,6 +4,7 @@
  */
 
 import type { Table } from "../../../interfaces/tables.ts";
+import { holderOf } from "../../../util/holders.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import { MAX_WAITING } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
@@ -218,7 +219,7 @@ export class Jobs {
   /** Removes a worker whose lease has ended. Its jobs have failed. */
   loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): void {
     // This text is replicated, so a change of it needs a new format version.
-    const process = `the process ${holder.process}@${holder.host} that ran the job`;
+    const process = `the process ${holderOf(holder.host, holder.process)} that ran the job`;
     const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
     for (const released of this.#workers.remove(id))
       this.#fail(released, { reason, isFinal: false, holder }, moment);
