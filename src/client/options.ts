@@ -128,11 +128,13 @@ const rules: Rules<keyof ClientOptions> = {
   stateMachine: identifier,
 };
 
+export const DEFAULT_ATTEMPT_TIMEOUT_MS = 1000;
+
 const defaults = {
   clock: systemClock,
   random: systemRandom,
   timeoutMs: 10_000,
-  attemptTimeoutMs: 1000,
+  attemptTimeoutMs: DEFAULT_ATTEMPT_TIMEOUT_MS,
   retryBaseMs: 20,
   retryMaxMs: 200,
   maxPending: 10_000,

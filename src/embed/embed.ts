@@ -6,6 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { text as readText } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { callRules } from "../client/calls.ts";
+import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
 import type { CallOptions } from "../client/options.ts";
 import { RaftError, rejection } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
@@ -96,7 +97,7 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
   const security = new Security(given.tcp, "member");
   const settings = { ...given, tcp: { ...given.tcp, ...security.credentials } };
   const { secret, tls } = settings.tcp;
-  const { thread = true, timeoutMs, leaseTtlMs, clusterId } = options;
+  const { thread = true, timeoutMs, leaseTtlMs, clusterId, electionTimeoutMs = 0 } = options;
   if (isMemberThread() || (!thread && isCalledFrom(settings.machines))) {
     const text =
       "the module of the machines calls embed: move the machines to a module that does not import the rest of the service";
@@ -113,6 +114,8 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
       endpoints: [...new Set([note.address, ...settings.others])],
       link: address === undefined ? following(supervisor, link) : link,
       timeoutMs,
+      // A long election timeout means a slow network or slow machines.
+      attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
       leaseTtlMs,
       logger,
     });
