@@ -29,7 +29,10 @@ const MAX_ROUNDS = 60;
 const REST_MS = 150;
 
 /** Number of log entries between two flushes of the state. So small that many kills hit a flush. */
-const FLUSH_ENTRIES = 100;
+const FLUSH_ENTRIES = 10;
+
+/** Number of writers of a client. Their puts can share one log entry. */
+const WRITERS = 12;
 
 /**
  * `SEED=... npx vitest run test/process` repeats the writes and the order of the kills, but not the timing of the
@@ -110,7 +113,7 @@ test(
     const running = await start();
     const load = new Workload({
       endpoints: running.endpoints,
-      writersPerClient: 12,
+      writersPerClient: WRITERS,
       seed,
       // One client retries for longer than each outage lasts, so its writes are sent again and must not be applied
       // twice. The other one gives up earlier, so some of its writes have an unknown outcome.
@@ -149,7 +152,7 @@ test(
         await hurry(100);
         killed = await killMembers(running, victim, killed, onKill, () => hurry(0));
         // After a flush, the leader no longer has the commands that a follower has missed.
-        if (victim === "catching-up") await progress(2 * FLUSH_ENTRIES);
+        if (victim === "catching-up") await progress(2 * FLUSH_ENTRIES * WRITERS);
         else if (victim !== "all") await progress();
         await Promise.all(killed.map((id) => running.launch(id)));
       }
@@ -165,7 +168,7 @@ test(
       expect({ id, problems: ledger.problemsOf(state) }).toEqual({ id, problems: [] });
     }
     process.stdout.write(
-      `seed ${seed}: ${kills} kills, ${ledger.count("acknowledged")} acknowledged, ` +
+      `seed ${seed}: ${kills} kills, ${lostStates} lost states, ${ledger.count("acknowledged")} acknowledged, ` +
         `${ledger.count("unknown")} unknown, ${ledger.count("rejected")} rejected\n`,
     );
   },
