@@ -117,7 +117,7 @@ describe("conformance of queues", () => {
           // Only a leader shows the jobs of workers.
           machine.onLeading(Number.MAX_SAFE_INTEGER);
           const answer = withoutWait(await machine.query(query), { type: "worker", jobs: [] });
-          return { ...answer, time: 0 };
+          return { ...(answer as object), time: 0 };
         },
         snapshot: () => machine.snapshot(),
         restore: (chunks: AsyncIterable<Uint8Array>) => machine.restore(chunks),
