@@ -58,7 +58,7 @@ test("store rule 38: the key of a cancelled job is free after graceMs, even if i
   expect(await queue.status()).toMatchObject({ running: 0, finished: 1 });
 });
 
-test("store rule 39: cancel removes a job that waits, and returns false if there is none", async () => {
+test("store rule 39: cancel removes a waiting job, and returns false if no job has the id", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue(0, { id: "a", delayMs: 1_000 });
