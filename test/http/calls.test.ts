@@ -272,10 +272,11 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
   expect(await front.call("machines/call", reserve)).toEqual({ index, value: "ann" });
 
   expect(await client.use(seats).owner("A1")).toBe("ann");
-  const { lastIndex } = members;
   const query = { machine: "seats", name: "owner", arguments: ["A1"] };
-  expect(await front.call("machines/call", query)).toEqual({ index, value: "ann" });
-  expect(members.lastIndex).toBe(lastIndex);
+  const entries = await members.entriesOf(async () =>
+    expect(await front.call("machines/call", query)).toEqual({ index, value: "ann" }),
+  );
+  expect(entries).toBe(0);
   expect(await front.post("machines/call", reserve)).toMatchObject({
     status: 422,
     body: { code: "TAKEN", outcome: "rejected", message: "taken", fields: { owner: "ann" } },

@@ -2,18 +2,30 @@
 
 import { once } from "node:events";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import { Server as NetServer } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { POLL_MS } from "../../src/http/handler.ts";
 import { httpHandler, serveHttp } from "../../src/http/index.ts";
 import { testCluster } from "../../src/testing/index.ts";
 import { connectionLimits } from "../../src/util/ports.ts";
-import { REQUEST_WITHIN_MS } from "../../src/util/web.ts";
-import { strangers } from "../support/strangers.ts";
+import { manualSystemTimers, strangers } from "../support/strangers.ts";
 import { Caller, Members, PATIENCE, start, statusOn } from "./support.ts";
 
 const TOKEN = "a-token-of-the-test";
 const MIB = 2 ** 20;
 const PUT = { key: "k", value: 1 };
+
+/** Resolves when the handler has got this number of bytes of the body of the next request. */
+function arrival(http: Server, bytes: number): Promise<ServerResponse> {
+  return new Promise((resolve) => {
+    http.once("request", (request: IncomingMessage, response: ServerResponse) => {
+      let left = bytes;
+      request.on("data", (chunk: Buffer) => (left -= chunk.length) === 0 && resolve(response));
+    });
+  });
+}
 
 test("each poll answers that nothing has happened when its time is over, and a request for a lock keeps its place (http rule 6)", async () => {
   const { front, client } = await start();
@@ -32,6 +44,7 @@ test("each poll answers that nothing has happened when its time is over, and a r
   ]);
   await front.endPolls(4);
 
+  expect(POLL_MS).toBeLessThan(10_000);
   expect(await polls).toEqual([
     { type: "changes", index, changes: [], after },
     { jobs: [], after: 0 },
@@ -52,21 +65,21 @@ test("a closed connection ends its poll, but releases nothing (http rule 6)", as
     JSON.stringify({ name: "l", lease, request: 1 }),
   );
   await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), PATIENCE);
+  expect(front.timers()).toHaveLength(1);
 
   socket.destroy();
 
-  await vi.waitFor(() => expect(front.timers()).toEqual([]), { timeout: 5000 });
+  await front.untilPolls(0);
   expect(await client.listLocks()).toHaveLength(2);
 });
 
-test("a renewal takes less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 (http rule 6)", async ({
+test("a renewal needs less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 (http rule 6)", async ({
   skip,
 }) => {
   skip(connectionLimits().files < 4096, "this process may open too few files");
-  const { front, client } = await start();
+  const { members, front, client } = await start();
   const lease = await front.grant();
   await client.queue("q").enqueue(1, { id: "j" });
-  front.holdPolls();
   const poll = () => front.begin("jobs/result", '{"queue":"q","id":"j"}');
   const polls = [];
   while (polls.length < 1000) {
@@ -77,10 +90,12 @@ test("a renewal takes less than a second next to 1,000 polls and 100 slow connec
   const drip = setInterval(() => slow.forEach((socket) => socket.write(" ")), 1000);
   onTestFinished(() => clearInterval(drip));
 
-  const startedAt = performance.now();
+  const [startedAt, usage] = [members.clock.now(), process.cpuUsage()];
   await front.call("leases/renew", { lease });
 
-  expect(performance.now() - startedAt).toBeLessThan(1000);
+  // It neither waits nor computes for long. Real time would also count the other programs of the machine.
+  expect(members.clock.now() - startedAt).toBeLessThan(1000);
+  expect(process.cpuUsage(usage).user / 1000).toBeLessThan(1000);
   expect((await front.post("locks/acquire", { name: "l", lease, request: 1 })).status).toBe(429);
   expect(await client.listLocks()).toEqual([]);
   const answers = Promise.all(polls.map(statusOn));
@@ -131,7 +146,7 @@ test("a server refuses a short token without quoting it, and an open address wit
   }
 });
 
-test("a body above 8 MiB gets 413 with or without a declared length, and a slow one gets 408 (http rule 11)", async () => {
+test("a body above 8 MiB gets 413 with or without a declared length (http rule 11)", async () => {
   const { front } = await start();
   const large = JSON.stringify(PUT).padEnd(8 * MIB + 1);
 
@@ -139,34 +154,66 @@ test("a body above 8 MiB gets 413 with or without a declared length, and a slow 
   const chunked = { "transfer-encoding": "chunked" };
   expect((await front.send("POST", "/v1/keys/put", large, chunked)).status).toBe(413);
   expect((await front.send("POST", "/v1/keys/put", large.slice(0, -1))).status).toBe(200);
+});
 
+test("a body that has not arrived after 10 seconds gets 408, and its connection ends (http rule 11)", async () => {
+  const { front, http } = await (await Members.start()).handler();
+  const arrived = arrival(http, 1);
   const slow = await front.begin("keys/put", "{", 99);
-  await vi.waitUntil(() => front.timers(REQUEST_WITHIN_MS).length > 0, PATIENCE);
-  for (const fire of front.timers(REQUEST_WITHIN_MS)) fire();
-  expect(await statusOn(slow)).toBe(408);
-  await once(slow, "close");
+  await arrived;
+  const [status, closed] = [statusOn(slow), once(slow, "close")];
+
+  for (const fire of front.timers(10_000)) fire();
+
+  expect(await status).toBe(408);
+  await closed;
 });
 
 test("a large request gets 429 while 64 MiB of bodies are in progress, and a renewal succeeds (http rule 11)", async () => {
-  const { front } = await start();
+  const { front, http } = await (await Members.start()).handler();
   const lease = await front.grant();
-  const part = " ".repeat(8 * MIB - 1);
   const statusOfLarge = async (): Promise<number> =>
     (await front.send("POST", "/v1/keys/get", '{"key":"k"}'.padEnd(20_000))).status;
+  /** No other request runs meanwhile, because it could take the last bytes from this one. */
+  const upload = async () => {
+    const arrived = arrival(http, 8 * MIB - 1);
+    const socket = await front.begin("keys/put", " ".repeat(8 * MIB - 1), 8 * MIB);
+    return { socket, response: await arrived };
+  };
+  for (let count = 0; count < 7; count += 1) await upload();
+  expect(await statusOfLarge()).toBe(200);
 
-  const sockets = [];
-  while (sockets.length < 8) sockets.push(await front.begin("keys/put", part, 8 * MIB));
-  // A request of the test can take the last bytes from one of the connections, which then gets the 429.
-  for (const socket of sockets)
-    socket.once(
-      "data",
-      () => void front.begin("keys/put", part, 8 * MIB).then((next) => sockets.push(next)),
-    );
-  await vi.waitUntil(async () => (await statusOfLarge()) === 429, { ...PATIENCE, interval: 200 });
+  const { socket, response } = await upload();
 
+  expect(await statusOfLarge()).toBe(429);
   await front.call("leases/renew", { lease });
-  for (const socket of sockets) socket.destroy();
-  await vi.waitFor(async () => expect(await statusOfLarge()).toBe(200), { timeout: 5000 });
+  socket.destroy();
+  await new Promise((resolve) => response.req.once("close", resolve));
+  expect(await statusOfLarge()).toBe(200);
+});
+
+test("answers that nobody reads count for the 64 MiB, until their connections end after a minute (http rule 11)", async () => {
+  const members = await Members.start();
+  const { front, http } = await members.handler();
+  await members.client().put("big", "x".repeat(MIB));
+  const statusOfLarge = async (): Promise<number> =>
+    (await front.post("keys/get", { key: "big" })).status;
+  const closings = [];
+
+  for (let count = 1; count <= 64; count += 1) {
+    const arrived = arrival(http, 13);
+    // The operating system would otherwise take the whole answer.
+    http.once("connection", (socket: Socket) => (socket.write = () => false));
+    await front.begin("keys/get", '{"key":"big"}');
+    closings.push(once(await arrived, "close"));
+    await vi.waitUntil(() => front.timers(60_000).length === count, { ...PATIENCE, interval: 1 });
+  }
+
+  expect(await statusOfLarge()).toBe(429);
+  await front.call("keys/get", { key: "small" });
+  for (const fire of front.timers(60_000)) fire();
+  await Promise.all(closings);
+  expect(await statusOfLarge()).toBe(200);
 });
 
 test("the state of a watch above 8 MiB gets 413 with the advice to use a longer prefix (http rule 11)", async () => {
@@ -181,6 +228,7 @@ test("the state of a watch above 8 MiB gets 413 with the advice to use a longer 
 });
 
 test("silent connections are limited, and do not displace a caller (http rule 11)", async () => {
+  manualSystemTimers();
   const { front } = await start();
   const caller = await front.begin("keys/get", '{"key":"k"}');
   await statusOn(caller);
@@ -192,6 +240,53 @@ test("silent connections are limited, and do not displace a caller (http rule 11
 
   expect(caller.readyState).toBe("open");
   await front.call("keys/put", PUT);
+});
+
+test("a connection without a complete head ends after 10 seconds, but not that of a caller (http rule 11)", async () => {
+  const clock = manualSystemTimers();
+  const { front } = await start();
+  const slow = await strangers(Number(new URL(front.url).port), 1, { says: "POST /v1/ke" });
+  // The server accepts connections in their order.
+  const caller = await front.begin("keys/get", '{"key":"k"}');
+  await statusOn(caller);
+  expect([clock.timers, clock.next]).toEqual([1, 10_000]);
+
+  clock.advanceSync(10_000);
+
+  await slow.closed(1);
+  expect(caller.readyState).toBe("open");
+});
+
+test("a server has a maximum number of connections (http rule 11)", async () => {
+  const listen = vi.spyOn(NetServer.prototype, "listen");
+  onTestFinished(() => listen.mockRestore());
+  await start();
+
+  // So many connections would need more files than a test may open.
+  const [server] = listen.mock.contexts as NetServer[];
+  expect(server?.maxConnections).toBeLessThanOrEqual(Math.min(10_000, connectionLimits().files));
+});
+
+test("a server that closes answers each kind of poll at once, and ends no lease (http rule 13)", async () => {
+  const { front, client } = await start();
+  const lease = await front.grant();
+  await client.lock("l").acquire();
+  await client.queue("other").enqueue(1, { id: "j" });
+  await front.call("workers/start", { lease, request: 1, queue: "q" });
+  const { after } = await front.call("watch/next", { key: "k" });
+  const polls = Promise.all([
+    front.call("watch/next", { key: "k", after }),
+    front.call("workers/jobs", { lease, request: 1 }),
+    front.call("locks/acquire", { name: "l", lease, request: 2 }),
+    front.call("jobs/result", { queue: "other", id: "j" }),
+  ]);
+  await front.untilPolls(4);
+
+  await front.server.close();
+
+  const waiting = { status: "waiting" };
+  expect(await polls).toMatchObject([{ changes: [] }, { jobs: [] }, waiting, waiting]);
+  expect(await client.listLocks()).toHaveLength(2);
 });
 
 test("a server keeps idle connections for 75 seconds (http rule 12)", async () => {

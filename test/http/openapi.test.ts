@@ -54,7 +54,7 @@ async function start(): Promise<{
   readonly called: ReadonlySet<string>;
   readonly call: (name: string, body: Body, status?: number, headers?: Body) => Promise<Body>;
 }> {
-  const client = await testCluster({ machines: [seats] });
+  const client = await testCluster({ machines: [seats], commandTimeoutMs: 60_000 });
   onTestFinished(() => client.close());
   const server = await serveHttp(client, { listen: "127.0.0.1:0", token: TOKEN });
   onTestFinished(() => server.close());

@@ -183,11 +183,12 @@ test("arbitrary JSON and bytes get no 500 at any route, and a request that gets 
   // Keys expire in the first cluster, so its log grows by itself.
   const idle = await start();
   const lease = await idle.front.grant(3_600_000);
-  const commands = (): number => idle.members.lastIndex - idle.members.term;
-  const before = commands();
-  for (const [name, body] of invalid)
-    expect((await send(idle.front, lease, name, body)).status, `${name} ${String(body)}`).toBe(400);
+  const entries = await idle.members.entriesOf(async () => {
+    for (const [name, body] of invalid)
+      expect((await send(idle.front, lease, name, body)).status, `${name} ${String(body)}`).toBe(
+        400,
+      );
+  });
   expect(invalid.length).toBeGreaterThan(100);
-  // Each election adds at most one entry.
-  expect(commands()).toBeLessThanOrEqual(before);
+  expect(entries).toBe(0);
 });

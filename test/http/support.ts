@@ -1,16 +1,15 @@
-/** Three members in memory and in real time, and servers for HTTP on real sockets. Everything ends with the test. */
+/** Three members in memory, and servers for HTTP on real sockets. Everything ends with the test. */
 
 import { once } from "node:events";
-import { Agent, request } from "node:http";
+import { Agent, createServer, request } from "node:http";
 import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import { connect } from "node:net";
-import type { Socket } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { onTestFinished, vi } from "vitest";
 import { POLL_MS } from "../../src/http/handler.ts";
-import { serveHttp } from "../../src/http/index.ts";
+import { httpHandler, serveHttp } from "../../src/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../src/http/index.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { KvClientOptions } from "../../src/kv/client/client.ts";
@@ -19,6 +18,7 @@ import { kvStore } from "../../src/kv/store.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 
 export const seats = defineMachine("seats", {
   tables: { owners: table<string>() },
@@ -49,12 +49,26 @@ export const PATIENCE = { timeout: 20_000, interval: 10 };
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));
 
+const STEP_MS = 5;
+
+/**
+ * The time of the members and their clients advances by one small step per turn of the event loop, at most as fast as real time. So a busy
+ * machine causes neither an election nor a timeout, nor the end of a lease.
+ */
 export class Members {
-  readonly network = new MemoryNetwork({});
+  readonly clock = new ManualTimers();
+  readonly network = new MemoryNetwork({ clock: this.clock });
+  readonly #steps = setInterval(() => this.#isStopped || this.clock.advanceSync(STEP_MS), STEP_MS);
+  #isStopped = false;
   readonly nodes: Pick<RaftNode, "id" | "status" | "stop">[] = [];
+
+  constructor() {
+    onTestFinished(() => clearInterval(this.#steps));
+  }
 
   static async start(): Promise<Members> {
     const members = new Members();
+    const { clock } = members;
     for (const { id, address } of MEMBERS) {
       const node = await RaftNode.start({
         id,
@@ -63,7 +77,8 @@ export class Members {
         transport: members.network.transport(address),
         electionTimeoutMs: 400,
         heartbeatIntervalMs: 50,
-        ...kvStore({ machines: [seats] }),
+        clock,
+        ...kvStore({ clock, machines: [seats], commandTimeoutMs: 60_000 }),
       });
       members.nodes.push(node);
       onTestFinished(() => node.stop());
@@ -71,19 +86,27 @@ export class Members {
     return members;
   }
 
-  /** The highest index in any log. */
-  get lastIndex(): number {
-    return Math.max(...this.nodes.map((node) => node.status().lastIndex));
-  }
-
-  get term(): number {
-    return Math.max(...this.nodes.map((node) => node.status().currentTerm));
+  /** Stops the time while `run` runs. Resolves with the number of entries that it has added to the log. */
+  async entriesOf(run: () => Promise<unknown>): Promise<number> {
+    const client = this.client();
+    await client.delete("none");
+    this.#isStopped = true;
+    try {
+      // This write follows all entries that timers have caused.
+      const { index } = await client.delete("none");
+      await run();
+      return (await client.delete("none")).index - index - 1;
+    } finally {
+      this.#isStopped = false;
+    }
   }
 
   client(options: Partial<KvClientOptions> = {}): KvClient {
     const endpoints = MEMBERS.map(({ address }) => address);
     const link = this.network.clientLink("client");
-    const client = KvClient.connect({ endpoints, link, ...options });
+    // The timers of a client must be shorter than those that `Front` recognizes by their delay.
+    const settings = { endpoints, link, clock: this.clock, timeoutMs: 9000 };
+    const client = KvClient.connect({ ...settings, ...options });
     onTestFinished(() => client.close());
     return client;
   }
@@ -94,10 +117,21 @@ export class Members {
     clientOptions: Partial<KvClientOptions> = {},
   ): Promise<Front> {
     const timers: Timers = new Map();
-    const client = this.client({ ...clientOptions, clock: clockWith(timers) });
+    const client = this.client({ ...clientOptions, clock: clockWith(this.clock, timers) });
     const server = await serveHttp(client, { listen: "127.0.0.1:0", ...options });
     onTestFinished(() => server.close());
     return new Front(server, timers);
+  }
+
+  /** Starts a handler in a plain server, which has no limits of its own. `http` tells what has arrived. */
+  async handler() {
+    const timers: Timers = new Map();
+    const handler = httpHandler(this.client({ clock: clockWith(this.clock, timers) }));
+    const http = createServer(handler);
+    await once(http.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => http.close().closeAllConnections());
+    const url = `http://127.0.0.1:${(http.address() as AddressInfo).port}`;
+    return { http, front: new Front({ url, close: () => handler.close() }, timers) };
   }
 }
 
@@ -168,15 +202,15 @@ export async function statusOn(socket: Socket): Promise<number> {
   return Number(answer.split(" ")[1]);
 }
 
-/** The callbacks of pending timers, with their delays. Those with the delay `heldMs` never fire by themselves. */
-type Timers = Map<() => void, number> & { heldMs?: number };
+/** The callbacks of pending timers, with their delays. */
+type Timers = Map<() => void, number>;
 
-/** A server whose timers can fire early, so that tests need not wait for them. */
+/** A server whose time limits for polls, requests and answers only end when a test says so. */
 export class Front extends Caller {
-  readonly server: HttpServer;
+  readonly server: Pick<HttpServer, "url" | "close">;
   readonly #timers: Timers;
 
-  constructor(server: HttpServer, timers: Timers) {
+  constructor(server: Front["server"], timers: Timers) {
     super(server.url);
     this.server = server;
     this.#timers = timers;
@@ -185,11 +219,6 @@ export class Front extends Caller {
   /** Returns the callbacks of the pending timers with this delay. By default, these are the polls that wait. */
   timers(delayMs: number = POLL_MS): readonly (() => void)[] {
     return [...this.#timers].filter(([, ms]) => ms === delayMs).map(([fire]) => fire);
-  }
-
-  /** From now on, polls only end when `endPolls` is called or something happens, however slow the test is. */
-  holdPolls(): void {
-    this.#timers.heldMs = POLL_MS;
   }
 
   async untilPolls(count: number): Promise<void> {
@@ -203,7 +232,7 @@ export class Front extends Caller {
   }
 }
 
-function clockWith(timers: Timers): Clock {
+function clockWith(clock: Clock, timers: Timers): Clock {
   const setTimer: Clock["setTimer"] = (delayMs, callback) => {
     const cancel = (): void => {
       timers.delete(fire);
@@ -213,9 +242,15 @@ function clockWith(timers: Timers): Clock {
       cancel();
       callback();
     };
-    const timer = systemClock.setTimer(delayMs === timers.heldMs ? Infinity : delayMs, fire);
+    const timer = clock.setTimer(delayMs >= POLL_MS ? Infinity : delayMs, fire);
     timers.set(fire, delayMs);
     return { cancel };
   };
-  return Object.assign(Object.create(systemClock) as Clock, { setTimer });
+  return {
+    now: () => clock.now(),
+    wallTime: () => clock.wallTime(),
+    defer: (callback) => clock.defer(callback),
+    soon: (callback) => clock.soon(callback),
+    setTimer,
+  };
 }
