@@ -5,16 +5,24 @@ interface Timers {
   setTimer(delayMs: number, callback: () => void): { cancel(): void };
 }
 
-/** The lifetime of some work. It ends for the first of several reasons. Call `dispose` when the work is done. */
+/**
+ * The lifetime of some work. It ends for the first of several reasons. Call `dispose` when the work is done.
+ *
+ * Node creates the signal of a controller when it is first read, and that takes longer than all the rest of a scope. So `hasEnded`, `race`
+ * and a parent that is a scope do without it.
+ */
 export class Scope {
   readonly #clock: Timers;
   readonly #ending = new AbortController();
   readonly #detach: (() => void)[] = [];
+  #hasEnded = false;
+  /** The callbacks of children and races. */
+  #callbacks: Set<() => void> | undefined;
   #limit: { readonly delayMs: number; readonly toReason: () => unknown } | undefined;
   #timer: { cancel(): void } | undefined;
 
   /** The scope ends with each of the `parents`, for the same reason. */
-  constructor(clock: Timers, ...parents: readonly (AbortSignal | undefined)[]) {
+  constructor(clock: Timers, ...parents: readonly (Scope | AbortSignal | undefined)[]) {
     this.#clock = clock;
     for (const parent of parents) this.endWith(parent);
   }
@@ -25,7 +33,7 @@ export class Scope {
   }
 
   get hasEnded(): boolean {
-    return this.signal.aborted;
+    return this.#hasEnded;
   }
 
   /** The time limit in milliseconds, if there is one. With it, a scope can serve as the options of a call. */
@@ -35,15 +43,22 @@ export class Scope {
 
   /** Ends the scope, unless it has ended. */
   end(reason?: unknown): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     this.#ending.abort(reason);
+    for (const callback of this.#callbacks ?? []) callback();
   }
 
-  /** Also ends the scope when another signal aborts, by default for the same reason. */
-  endWith(signal: AbortSignal | undefined, toReason = (reason: unknown): unknown => reason): this {
-    if (signal === undefined) return this;
-    const end = (): void => this.end(toReason(signal.reason));
-    if (signal.aborted) end();
-    else this.#detach.push(onAbort(signal, end));
+  /** Also ends the scope when another one ends or a signal aborts, by default for the same reason. */
+  endWith(
+    parent: Scope | AbortSignal | undefined,
+    toReason = (reason: unknown): unknown => reason,
+  ): this {
+    if (parent === undefined) return this;
+    const isScope = parent instanceof Scope;
+    const end = (): void => this.end(toReason((isScope ? parent.signal : parent).reason));
+    if (isScope ? parent.hasEnded : parent.aborted) end();
+    else this.#detach.push(isScope ? parent.#onEnd(end) : onAbort(parent, end));
     return this;
   }
 
@@ -72,12 +87,11 @@ export class Scope {
 
   /** Waits for a promise. Rejects with the reason of the scope if that ends first. */
   race<Value>(promise: Promise<Value>): Promise<Value> {
-    const { signal } = this;
     return new Promise((resolve, reject) => {
-      const end = (): void => reject(signal.reason as Error);
-      const ignore = onAbort(signal, end);
+      const end = (): void => reject(this.signal.reason as Error);
+      const ignore = this.#onEnd(end);
       void promise.then(resolve, reject).finally(ignore);
-      if (signal.aborted) end();
+      if (this.#hasEnded) end();
     });
   }
 
@@ -86,6 +100,13 @@ export class Scope {
     this.#timer?.cancel();
     this.#limit = undefined;
     for (const detach of this.#detach.splice(0)) detach();
+  }
+
+  /** Calls `callback` when the scope ends. The returned function removes the callback. */
+  #onEnd(callback: () => void): () => void {
+    const callbacks = (this.#callbacks ??= new Set());
+    callbacks.add(callback);
+    return () => void callbacks.delete(callback);
   }
 }
 

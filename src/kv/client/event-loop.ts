@@ -21,7 +21,7 @@ const CHECK_AFTER_MS = 2;
 /** A lease that is in use. */
 interface Renewed {
   /** Returns whether the lease could be lost if the process blocked for a third of its TTL now. */
-  isBehind(): boolean;
+  isBehind(now: number): boolean;
 }
 
 const loops = new WeakMap<Clock, EventLoop>();
@@ -71,8 +71,10 @@ class EventLoop {
     const piece = this.#pieces[this.#next];
     if (this.#isOnBreak || piece === undefined) return;
     const now = this.#clock.now();
-    if (this.#isSliceOver(now) || this.#mustHold(now)) return this.#takeBreak();
+    if (this.#isSliceOver(now)) return this.#takeBreak();
     if (this.#sliceStart === undefined) {
+      // Once per slice is enough, because a slice is much shorter than the time that a lease has to spare.
+      if (this.#mustHold(now)) return this.#takeBreak();
       this.#sliceStart = now;
       this.#clock.defer(this.#endSlice);
     }
@@ -96,7 +98,7 @@ class EventLoop {
 
   #mustHold(now: number): boolean {
     for (const lease of this.leases) {
-      if (!lease.isBehind()) continue;
+      if (!lease.isBehind(now)) continue;
       this.#heldSince ??= now;
       return now < this.#heldSince + MAX_HOLD_MS;
     }

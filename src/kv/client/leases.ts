@@ -71,7 +71,7 @@ const CLOSE_MS = 2000;
 export class ClientLeases {
   readonly settings: LeaseSettings;
   readonly calls: StoreCalls;
-  readonly #closing = new AbortController();
+  readonly #closing: Scope;
   readonly #granted = new Set<ClientLease>();
   /** The lease of the client itself. */
   #own: ClientLease | undefined;
@@ -81,6 +81,7 @@ export class ClientLeases {
   constructor(calls: StoreCalls, settings: LeaseSettings) {
     this.calls = calls;
     this.settings = settings;
+    this.#closing = new Scope(settings.clock);
   }
 
   /** Aborts when the client is closed, with the error for all calls that have not finished. */
@@ -93,7 +94,7 @@ export class ClientLeases {
     const cause = (): string =>
       this.#opening === undefined ? "" : ": the cluster has not answered";
     const text = (timeoutMs: number): string => `${problem} within ${timeoutMs} ms${cause()}`;
-    return callScope(this.settings.clock, options, text).endWith(this.closing);
+    return callScope(this.settings.clock, options, text).endWith(this.#closing);
   }
 
   /**
@@ -155,7 +156,7 @@ export class ClientLeases {
   }
 
   async #close(): Promise<void> {
-    this.#closing.abort(rejection("RAFT_STOPPED", "the client was closed"));
+    this.#closing.end(rejection("RAFT_STOPPED", "the client was closed"));
     const leases = [...this.#granted].filter((lease) => lease.mayHold());
     for (const lease of leases) lease.lose("the client was closed");
     await Promise.allSettled(
@@ -274,7 +275,7 @@ export class ClientLease {
    * because the cluster was restored from a backup.
    */
   readonly #timeline: string;
-  readonly #ending = new AbortController();
+  readonly #ending: Scope;
   /** When the last successful renewal was sent, in milliseconds of the clock. */
   #renewedAt: number;
   /** When the next renewal is due. */
@@ -296,6 +297,7 @@ export class ClientLease {
     this.calls = calls;
     this.#clock = settings.clock;
     this.#closing = closing;
+    this.#ending = new Scope(settings.clock);
     this.id = id;
     this.#ttlMs = ttlMs;
     this.#timeline = calls.timeline;
@@ -305,7 +307,7 @@ export class ClientLease {
 
   /** Returns whether the lease is lost. It looks at the clock, because a blocked event loop delays timers and signals. */
   isLost(): boolean {
-    if (this.#ending.signal.aborted) return true;
+    if (this.#ending.hasEnded) return true;
     if (this.#isReplaced)
       this.lose("the cluster that this client has used was replaced or rolled back");
     else if (this.#clock.now() < this.#renewedAt + LOST_AFTER * this.#ttlMs) return false;
@@ -319,8 +321,8 @@ export class ClientLease {
   }
 
   /** Returns whether the lease must be renewed before the process blocks. */
-  isBehind(): boolean {
-    return this.#clock.now() >= this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
+  isBehind(now: number): boolean {
+    return now >= this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
   }
 
   /** Returns whether something new can belong to the lease: it is not lost, and there is enough time to renew it. */
@@ -337,14 +339,14 @@ export class ClientLease {
   lose(reason: string = ENDED, isGivenUp: boolean = false): void {
     this.#isGivenUp = isGivenUp && this.#uses > 0;
     this.#rest();
-    this.#ending.abort(new RaftError("RAFT_LOST", reason));
+    this.#ending.end(new RaftError("RAFT_LOST", reason));
   }
 
   /** Keeps the lease until the use ends. */
   use(): LeaseUse {
     // This ends a lease whose time is over.
     this.isLost();
-    const scope = new Scope(this.#clock, this.#ending.signal);
+    const scope = new Scope(this.#clock, this.#ending);
     this.#uses += 1;
     if (this.#uses === 1) this.#schedule();
     return {
@@ -361,12 +363,12 @@ export class ClientLease {
 
   /**
    * Repeats a call until it succeeds, and returns its value. Returns `undefined` if the lease is lost. Never rejects. If the lease is lost
-   * already, makes the call only once and does not wait for it: the members may still have the lease. The signal of the call aborts when
+   * already, makes the call only once and does not wait for it: the members may still have the lease. The scope of the call ends when
    * the lease is lost. Makes no call if the timeline has changed, and no further one if `isWanted` returns false
    * after a failure.
    */
   async insist<Value>(
-    call: (signal: AbortSignal) => Promise<Value>,
+    call: (scope: Scope) => Promise<Value>,
     isWanted: () => boolean = () => true,
   ): Promise<Value | undefined> {
     if (this.#isReplaced) return undefined;
@@ -374,7 +376,7 @@ export class ClientLease {
     try {
       for (;;) {
         try {
-          return await use.scope.race(call(use.scope.signal));
+          return await use.scope.race(call(use.scope));
         } catch {
           if (this.isLost() || !isWanted()) return undefined;
           await use.scope.sleep(RETRY_MS);
@@ -505,7 +507,7 @@ export class LeasedKey {
    */
   set(value: StoredValue, ending: AbortSignal): Promise<void> {
     let mayExist = false;
-    const put = async (signal: AbortSignal): Promise<void> => {
+    const put = async ({ signal }: Scope): Promise<void> => {
       try {
         const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
         this.#index = writeFrom(await this.#lease.calls.call(command, { signal }), command).index;

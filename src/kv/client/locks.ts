@@ -121,7 +121,6 @@ export interface HeldLock extends AsyncDisposable {
 /** A lock that this client holds. */
 export class LockHandle implements HeldLock {
   readonly lease: ClientLease;
-  readonly signal: AbortSignal;
   readonly #name: string;
   readonly #token: LogIndex;
   readonly #use: LeaseUse;
@@ -135,7 +134,10 @@ export class LockHandle implements HeldLock {
     this.#use = lease.use();
     this.#free = free;
     this.lease = lease;
-    this.signal = this.#use.scope.signal;
+  }
+
+  get signal(): AbortSignal {
+    return this.#use.scope.signal;
   }
 
   get token(): LogIndex {
