@@ -78,3 +78,18 @@ test("the end of a scope ends its sleep and rejects its race, and dispose leaves
   await sleep;
   expect(clock.timers).toBe(0);
 });
+
+test("a scope ends its children and races with its reason, unless they were disposed", async () => {
+  const clock = new ManualClock();
+  const parent = new Scope(clock);
+  const [child, disposed] = [new Scope(clock, parent), new Scope(clock, parent)];
+  const race = child.race(new Promise(() => undefined));
+  disposed.dispose();
+
+  parent.end("closed");
+
+  await expect(race).rejects.toBe("closed");
+  expect(child.signal.reason).toBe("closed");
+  expect(new Scope(clock, parent).signal.reason).toBe("closed");
+  expect(disposed.hasEnded).toBe(false);
+});
