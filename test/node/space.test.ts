@@ -192,7 +192,7 @@ test("an idle member flushes its durable state, and reclaims more eagerly with l
   const { cluster, clock, follower, propose, set } = await start({ machine });
 
   const { index } = await propose(bytes("delete"));
-  await clock.advance(16_000);
+  await clock.advance(41_000);
   const flushed = cluster.running.map(({ node }) => node.status().snapshotIndex);
   for (const disk of [LOW, { ...FULL, freeBytes: 30 * MIB }]) {
     await set(disk, follower);

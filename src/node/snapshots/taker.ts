@@ -39,7 +39,7 @@ const MIN_FLUSH_SHARE = 0.5;
  * Deletes free no space until they are in a snapshot or flushed, and they are small. So a durable state is also flushed after so many
  * milliseconds: usually, and when space is low. Another state is only written when the disk is full, because all of it is written.
  */
-const FLUSH_MS = 15_000;
+const FLUSH_MS = 40_000;
 const URGENT_FLUSH_MS = 1000;
 const URGENT_SNAPSHOT_MS = 5000;
 
