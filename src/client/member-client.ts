@@ -3,15 +3,21 @@
 import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
+import { TO_MEMBER } from "../interfaces/transport.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
+import type { RequestBody } from "../protocol/requests.ts";
 import { statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
+import { onAbort, pause, Scope } from "../util/scope.ts";
 import { Calls } from "./calls.ts";
 import { connectOnce } from "./member-connection.ts";
 import type { MemberConnection } from "./member-connection.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { ClientOptions } from "./options.ts";
+
+/** Time in milliseconds between two attempts to reach a member through another one. */
+const RETRY_MS = 200;
 
 /** Options for `MemberClient.connect`. */
 export type MemberClientOptions = Pick<ClientOptions, "link" | "clock" | "timeoutMs">;
@@ -19,12 +25,19 @@ export type MemberClientOptions = Pick<ClientOptions, "link" | "clock" | "timeou
 /**
  * Asks the member at one address, with any state machine. Unlike `RaftClient`, it never turns to another member, because the answer
  * of that one says nothing about this one.
+ *
+ * With the argument `id`, a method asks the member with this name instead: the member at the address passes the connection on. So one
+ * address, such as that of a balancer, is enough to ask all members. The method rejects with `RAFT_CONNECTION_LOST` if the member at the address
+ * cannot reach the other one.
  */
 export class MemberClient implements AsyncDisposable {
   readonly #address: string;
   readonly #calls: Calls;
   /** Aborts, and is replaced, when an attempt to connect fails. */
   #attempt = new AbortController();
+  readonly #link: ClientLink;
+  /** The connections on which `status` asks other members, by their names. */
+  readonly #relayed = new Map<string, Promise<MemberConnection>>();
 
   /** `address` is `host:port`. The first call connects. Throws `RAFT_INVALID_OPTION`. */
   static connect(address: string, options: MemberClientOptions = {}): MemberClient {
@@ -38,11 +51,13 @@ export class MemberClient implements AsyncDisposable {
       this.#attempt = new AbortController();
     });
     this.#address = address;
+    this.#link = settings.link;
     this.#calls = new Calls({ ...settings, link });
   }
 
   /** Returns the member's status. Rejects with the error of the link as soon as an attempt to connect fails, or with `RAFT_TIMEOUT`. */
-  async status(): Promise<RemoteStatus> {
+  async status(id?: string): Promise<RemoteStatus> {
+    if (id !== undefined) return await this.#relayedStatus(id);
     const { signal } = this.#attempt;
     try {
       return await this.#calls.run({ type: "status" }, (_, value) => statusFrom(value), { signal });
@@ -52,14 +67,17 @@ export class MemberClient implements AsyncDisposable {
   }
 
   /** Waits for `RaftNode.ready` of the member, which need not run yet. Rejects with `RAFT_TIMEOUT`. */
-  async ready(): Promise<void> {
+  async ready(id?: string): Promise<void> {
     const query = encodeMemberRequest({ type: "ready" });
+    if (id !== undefined) return await this.#insist(id, { type: "members", query });
     await this.#calls.run({ type: "members", query, repetition: query }, () => undefined);
   }
 
   /** Returns `RaftNode.diagnostics` of the member, in the form of its version. Rejects with an error of the link, or with `RAFT_TIMEOUT`. */
-  async diagnostics(): Promise<unknown> {
-    const connection = await connectOnce(this.#address, this.#calls.settings);
+  async diagnostics(id?: string): Promise<unknown> {
+    const connection = await (id === undefined
+      ? connectOnce(this.#address, this.#calls.settings)
+      : this.#connectTo(id));
     try {
       const { value } = await connection.request({ type: "diagnose" });
       return JSON.parse(String(value));
@@ -100,6 +118,69 @@ export class MemberClient implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
+
+  async #relayedStatus(id: string): Promise<RemoteStatus> {
+    const opening = this.#relayed.get(id) ?? this.#connectTo(id);
+    this.#relayed.set(id, opening);
+    let connection: MemberConnection | undefined;
+    try {
+      connection = await opening;
+      return await statusOn(connection);
+    } catch (error) {
+      connection?.close();
+      if (this.#relayed.get(id) === opening) this.#relayed.delete(id);
+      throw error;
+    }
+  }
+
+  /** Repeats a request until the member `id` has executed it. Rejects with `RAFT_TIMEOUT`. */
+  async #insist(id: string, body: RequestBody): Promise<void> {
+    const { clock, timeoutMs } = this.#calls.settings;
+    const call = new Scope(clock, this.#calls.closing).endAfter(timeoutMs);
+    let cause: unknown;
+    try {
+      while (!call.hasEnded) {
+        let connection: MemberConnection | undefined;
+        const stopWatching = onAbort(call.signal, () => connection?.close());
+        try {
+          connection = await this.#connectTo(id, call.signal);
+          return void (await connection.request(body));
+        } catch (error) {
+          cause = error;
+        } finally {
+          stopWatching();
+          connection?.close();
+        }
+        await pause(clock, RETRY_MS, call.signal);
+      }
+    } finally {
+      call.dispose();
+    }
+    throw new RaftError("RAFT_TIMEOUT", `no answer from ${id} within ${timeoutMs} ms`, { cause });
+  }
+
+  /** Connects to the member `id` through the one at the address, which answers itself if it cannot pass the connection on. */
+  async #connectTo(id: string, signal?: AbortSignal): Promise<MemberConnection> {
+    const link: ClientLink = {
+      connect: (address, handler, opening) =>
+        this.#link.connect(address, handler, opening, TO_MEMBER + id),
+      close: () => this.#link.close(),
+    };
+    const connection = await connectOnce(this.#address, { ...this.#calls.settings, link }, signal);
+    try {
+      const found = await statusOn(connection);
+      if (found.id === id) return connection;
+      const text = `${found.id} at ${this.#address} cannot reach ${id}`;
+      throw new RaftError("RAFT_CONNECTION_LOST", text);
+    } catch (error) {
+      connection.close();
+      throw error;
+    }
+  }
+}
+
+async function statusOn(connection: MemberConnection): Promise<RemoteStatus> {
+  return statusFrom((await connection.request({ type: "status" })).value);
 }
 
 async function* chunksFrom(connection: MemberConnection): AsyncGenerator<Uint8Array> {
@@ -127,7 +208,9 @@ function linkToMember(
       try {
         return await link.connect(target, handler, signal);
       } catch (error) {
-        onFailure(error);
+        // The client aborts an attempt that takes too long. The caller has aborted nothing.
+        const late = `no connection to ${address}: it does not answer`;
+        onFailure(signal.aborted ? new RaftError("RAFT_CONNECTION_LOST", late) : error);
         throw error;
       }
     },

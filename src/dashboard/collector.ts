@@ -38,7 +38,7 @@ export class Collector {
   readonly #options: CollectorOptions;
   readonly #timeline = new Timeline();
   readonly #load = new Load();
-  /** One for each address. */
+  /** One for each address, and one for each member that is asked through an endpoint. */
   #probes: readonly Probe[];
   #known: readonly MemberStatus[] = [];
   #stateMachine: string | undefined;
@@ -89,7 +89,8 @@ export class Collector {
     const name = this.#stateMachine;
     const members = viewOf(this.#probes, this.#known, playground?.controls);
     const now = clock.now();
-    if (this.#probes.every(({ isNew }) => !isNew)) this.#timeline.record(now, members);
+    if (this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined))
+      this.#timeline.record(now, members);
     this.#load.record(now, this.#traffic());
     this.feed.publish({
       now,
@@ -106,15 +107,34 @@ export class Collector {
     });
   }
 
-  /** Asks new members, and no longer those that were removed and are not an endpoint. */
+  /**
+   * Asks new members, and no longer those that were removed and are not an endpoint. A member that does not answer is also asked through
+   * an endpoint, until it answers at its own address: behind a balancer, it never will.
+   */
   #updateProbes(): void {
     const { clock, endpoints, link } = this.#options;
-    const isNeeded = ({ address }: Probe): boolean =>
-      endpoints.includes(address) || this.#known.some((member) => member.address === address);
+    const direct = this.#probes.filter(({ relay }) => relay === undefined);
+    const open = endpoints.filter((each) =>
+      direct.some(({ address, isAnswering }) => address === each && isAnswering),
+    );
+    const isNeeded = ({ address, relay }: Probe): boolean => {
+      const isKnown = this.#known.some((member) => member.address === address);
+      if (relay === undefined) return isKnown || endpoints.includes(address);
+      const own = direct.find((probe) => probe.address === address);
+      if (own?.isAnswering === true && own.status?.id === relay.id) return false;
+      return isKnown && (open.length === 0 || open.includes(relay.endpoint));
+    };
     const kept = this.#probes.filter(isNeeded);
     for (const probe of this.#probes) if (!kept.includes(probe)) void probe.close();
-    const missing = this.#known.filter((member) => answerOf(member, kept) === undefined);
-    this.#probes = [...kept, ...missing.map(({ address }) => new Probe(address, link(), clock))];
+    const [endpoint] = open;
+    for (const { id, address } of this.#known) {
+      if (answerOf({ id, address }, kept)?.isAnswering === true) continue;
+      if (!kept.some((probe) => probe.address === address))
+        kept.push(new Probe(address, link(), clock));
+      if (endpoint !== undefined && !kept.some(({ relay }) => relay?.id === id))
+        kept.push(new Probe(address, link(), clock, { endpoint, id }));
+    }
+    this.#probes = kept;
   }
 
   #traffic(): ReadonlyMap<string, NonNullable<NonNullable<Probe["status"]>["traffic"]>> {

@@ -134,10 +134,17 @@ function memberFrom(
 /** Maximum time without an answer until a member counts as silent. */
 const SILENT_AFTER_MS = 2000;
 
+/** The endpoint that passes the questions on to the member `id`. */
+interface Relay {
+  readonly endpoint: string;
+  readonly id: string;
+}
+
 export class Probe {
   readonly address: string;
   /** The last status that has arrived. */
   status: RemoteStatus | undefined;
+  readonly relay: Relay | undefined;
   readonly #client: MemberClient;
   readonly #clock: Clock;
   readonly #startedAt: number;
@@ -145,8 +152,10 @@ export class Probe {
   #problem = "it has not answered yet";
   #isAsking = false;
 
-  constructor(address: string, link: ClientLink, clock: Clock) {
-    this.#client = MemberClient.connect(address, { link, clock, timeoutMs: SILENT_AFTER_MS });
+  constructor(address: string, link: ClientLink, clock: Clock, relay?: Relay) {
+    const options = { link, clock, timeoutMs: SILENT_AFTER_MS };
+    this.#client = MemberClient.connect(relay?.endpoint ?? address, options);
+    this.relay = relay;
     this.address = address;
     this.#clock = clock;
     this.#startedAt = clock.now();
@@ -172,7 +181,7 @@ export class Probe {
     if (this.#isAsking) return;
     this.#isAsking = true;
     try {
-      this.status = await this.#client.status();
+      this.status = await this.#client.status(this.relay?.id);
       this.#answeredAt = this.#clock.now();
       this.#problem = "it has stopped answering";
     } catch (error) {

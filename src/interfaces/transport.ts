@@ -167,6 +167,9 @@ export interface ConnectionHandler {
   onClose(error: Error | undefined): void;
 }
 
+/** Begins a `relayTo` that asks for a certain member, and not for the leader. No name contains a slash. */
+export const TO_MEMBER = "member/";
+
 /** Connects clients to members. Replaceable like the transport, so that the simulator can run the real client. */
 export interface ClientLink {
   /**
@@ -174,8 +177,9 @@ export interface ClientLink {
    * member has no room for the client now, with `RAFT_HANDSHAKE_REFUSED` or a more specific code if it will not accept the
    * client later either, and with `RAFT_ABORTED` if `signal` aborts.
    *
-   * `relayTo` is the name of a leader that the client cannot reach. If the member follows this leader, it passes the connection on. The
-   * client must then send nothing before it has received a frame.
+   * `relayTo` is the name of a leader that the client cannot reach. If the member follows this leader, it passes the connection on. With
+   * `member/NAME`, it passes it on to that member, whether it leads or not. A member that cannot do so serves the client itself. The link
+   * only carries the text. The client must then send nothing before it has received a frame.
    */
   connect(
     address: string,

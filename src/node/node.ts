@@ -43,6 +43,7 @@ import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
+import { TO_MEMBER } from "../interfaces/transport.ts";
 import { relay } from "./relay.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 
@@ -449,6 +450,10 @@ export class RaftNode<
     const serve = (): ConnectionHandler | undefined => this.#clients?.(this, connection);
     const { relayTo } = connection;
     if (relayTo === undefined || this.#clients === undefined) return serve();
+    if (relayTo.startsWith(TO_MEMBER)) {
+      const name = relayTo.slice(TO_MEMBER.length);
+      return name === this.id ? serve() : relay(connection, name, serve, this.#settings);
+    }
     const isFollower = relayTo === this.#driver.leaderHint?.id && relayTo !== this.id;
     return isFollower ? relay(connection, relayTo, serve, this.#settings) : serve();
   }

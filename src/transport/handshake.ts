@@ -5,12 +5,12 @@
  * ```
  * member   ["peer", magic, version, cluster, expected name, ...identity] -->
  * question ["identify", magic, version, cluster]                         -->
- * client   ["client", magic, version, cluster or "", process, leader?]   -->
+ * client   ["client", magic, version, cluster or "", process, relayTo?]  -->
  * relay    ["relay", magic, version, cluster, own name, ...client]       -->
  *                                   <-- ["welcome", ...identity]   or   ["refused", code, reason]
  * ```
  *
- * A client can name the leader to which it wants to be passed on. The member then dials that leader as a relay, and describes the client.
+ * A client can name the member to which it wants to be passed on. The member then dials that one as a relay, and describes the client.
  *
  * Later versions can add fields to an identity. Members ignore fields that they do not know.
  *

@@ -7,12 +7,12 @@ import type { RaftError } from "../../errors.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../../index.ts";
 import { addressFrom } from "../../util/address.ts";
 import { asClient, clientSettings } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
+import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { ask, clockErrorOf } from "./status.ts";
+import { ask, askMember, clockErrorOf } from "./status.ts";
 import type { Report } from "./status.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
@@ -143,14 +143,15 @@ function memberFrom(text: string): { readonly id: string; readonly address: stri
 
 /** Lists the members according to the leader. If no leader answers, lists what another member knows, with exit code 1. */
 async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
-  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
-  const askAt: Ask = (address) => ask(address, Math.min(timeoutMs, QUESTION_MS), credentials);
+  const given = clientSettings(flags);
+  const settings = { ...given, timeoutMs: Math.min(given.timeoutMs, QUESTION_MS) };
   const [leader, first] = await Promise.allSettled([client.waitForLeader(), client.status()]);
   const answer = leader.status === "fulfilled" ? leader : first;
   if (answer.status === "rejected") throw answer.reason;
   // The first answer is as old as the timeout, and a leader may have failed or been elected since.
-  const fresh = answer === leader ? undefined : await bestInformed(endpoints, askAt);
+  const fresh = answer === leader ? undefined : await bestInformed(settings);
   const status = fresh ?? answer.value;
+  const askAt: Ask = (member) => askMember(member, status, settings);
   const { leaderHint = null, members: known, waitingFor = null } = status;
   const json = { leader: leaderHint, members: known, waitingFor };
   const exitCode = leaderHint === null ? 1 : 0;
@@ -232,8 +233,8 @@ function namesOf(named: readonly { readonly id: string }[]): string {
 
 // Advice on members that do not take part. The leader only knows that they are silent, so the command asks their addresses why.
 
-/** Asks the process at an address for its status, once. */
-type Ask = (address: string) => Promise<Report>;
+/** Asks a member for its status, once. */
+type Ask = (member: Pick<MemberStatus, "id" | "address">) => Promise<Report>;
 
 /** The process at the address of a member. */
 type Finding =
@@ -245,11 +246,12 @@ type Finding =
 const SILENT_MS = 3000;
 
 /** Returns the status of an endpoint that knows a leader, or else has a cluster, or else answers at all. */
-async function bestInformed(
-  endpoints: readonly string[],
-  askAt: Ask,
-): Promise<RemoteStatus | undefined> {
-  const reports = await Promise.all(endpoints.map(askAt));
+async function bestInformed({
+  endpoints,
+  timeoutMs,
+  credentials,
+}: ClientSettings): Promise<RemoteStatus | undefined> {
+  const reports = await Promise.all(endpoints.map((each) => ask(each, timeoutMs, credentials)));
   const all = reports.flatMap((report) => ("status" in report ? [report.status] : []));
   return (
     all.find(({ leaderHint }) => leaderHint !== undefined) ??
@@ -265,7 +267,7 @@ async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readon
       !stalled && entriesBehind !== undefined && lastHeardMs > SILENT_MS,
   );
   const remarks = silent.map(async (member) => {
-    const finding = findingFrom(await askAt(member.address), member, leader);
+    const finding = findingFrom(await askAt(member), member, leader);
     return ["", ...adviceOn(member, finding, leader)];
   });
   return (await Promise.all(remarks)).flat();
@@ -275,7 +277,7 @@ async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readon
 async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const { id, leaderHint: leader, members: known } = status;
   if (leader !== undefined) {
-    const report = await askAt(leader.address);
+    const report = await askAt(leader);
     const reason = "error" in report ? describeFailure(report.error) : "repeat the command";
     return [
       "",
@@ -284,7 +286,7 @@ async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<r
   }
   const others = known.filter((member) => member.id !== id);
   const remarks = others.map(async (member) => {
-    const finding = findingFrom(await askAt(member.address), member, status);
+    const finding = findingFrom(await askAt(member), member, status);
     return `  ${member.id} at ${member.address} ${finding.type === "other" ? finding.text : STATES[finding.type]}`;
   });
   return [

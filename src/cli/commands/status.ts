@@ -1,10 +1,11 @@
-/** `quorate status` prints the state of each endpoint, and `quorate report` writes it to a file with more details. */
+/** `quorate status` prints the state of each endpoint and each other member, and `quorate report` writes it to a file with more details. */
 
 import { writeFile } from "node:fs/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import { styleText } from "node:util";
 import type { Command } from "commander";
 import { MemberClient } from "../../client/index.ts";
-import type { RemoteStatus } from "../../client/index.ts";
+import type { MemberStatus, RemoteStatus } from "../../client/index.ts";
 import { isRaftError, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
 import { TcpClientLink } from "../../transport/tcp.ts";
@@ -20,14 +21,15 @@ import {
   fileFrom,
   timeoutOption,
 } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
+import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { durationOf, print, table } from "../terminal.ts";
 
-/** The answer of an endpoint. */
+/** The answer of an endpoint, or of a member with its own address as `endpoint`. */
 export type Report =
-  | { readonly endpoint: string; readonly status: RemoteStatus }
-  | { readonly endpoint: string; readonly error: RaftError };
+  /** `through`: the endpoint that has passed the question on. */
+  | { readonly endpoint: string; readonly status: RemoteStatus; readonly through?: string }
+  | { readonly endpoint: string; readonly error: RaftError; readonly id?: string };
 
 /** Maximum time to wait for a member to become ready unless `--timeout` is given. It first has to read its data. */
 const READY_TIMEOUT_MS = 60_000;
@@ -35,31 +37,35 @@ const READY_TIMEOUT_MS = 60_000;
 /** Maximum time in milliseconds to ask a member why it is not ready. */
 const LAST_QUESTION_MS = 2000;
 
+/** Time in milliseconds for which an answer that was passed on waits for one from the member's own address. */
+const PREFERENCE_MS = 100;
+
 export function status(command: Command): void {
   asClient(command, `, and ${READY_TIMEOUT_MS} with --ready`)
     .description(
-      `Prints one line for each endpoint: the member's role, its term, the leader that it knows, its commit index, the last
-entry that it has applied, the range of its log, its last snapshot, and how much of its disk is used and free. The exit code is
-1 if no endpoint responds.`,
+      `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
+entry that it has applied, the range of its log, its last snapshot, and how much of its disk is used and free. If a member
+does not answer at its own address, an endpoint passes the question on. The exit code is 1 if no endpoint responds.`,
     )
     .option(
-      "--ready",
-      "first wait until the member at each endpoint is ready: it belongs to a cluster and has applied all that is committed. If one is not ready within the timeout, the exit code is 1",
+      "--ready [ID]",
+      "first wait until the member at each endpoint is ready: it belongs to a cluster and has applied all that is committed. Behind a balancer, name the member. If one is not ready within the timeout, the exit code is 1",
     )
     .action(show);
 }
 
-async function show(flags: ClientFlags & { readonly ready?: true }): Promise<void> {
-  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
+async function show(flags: ClientFlags & { readonly ready?: string | true }): Promise<void> {
+  const settings = clientSettings(flags);
+  const { endpoints, credentials } = settings;
   const readyWithinMs = flags.timeout ?? READY_TIMEOUT_MS;
-  const obstacles = flags.ready
-    ? await Promise.all(
-        endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, credentials)),
-      )
-    : [];
-  const reports = await Promise.all(
-    endpoints.map((endpoint) => ask(endpoint, timeoutMs, credentials)),
-  );
+  let obstacles: readonly (string | undefined)[] = [];
+  if (flags.ready === true)
+    obstacles = await Promise.all(
+      endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, credentials)),
+    );
+  else if (flags.ready !== undefined)
+    obstacles = [await untilMemberReady(flags.ready, { ...settings, timeoutMs: readyWithinMs })];
+  const reports = await askAll(settings);
   print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) process.stderr.write(`${problem}\n`);
@@ -85,11 +91,86 @@ async function untilReady(
   }
 }
 
+/** Like `untilReady`, for the member with this name behind any endpoint. */
+async function untilMemberReady(id: string, settings: ClientSettings): Promise<string | undefined> {
+  const members = settings.endpoints.map((endpoint) => memberAt(endpoint, settings));
+  try {
+    await Promise.any(members.map((member) => member.ready(id)));
+    return undefined;
+  } catch {
+    return `${id} is not ready: RAFT_TIMEOUT: it has not caught up within ${settings.timeoutMs} ms`;
+  } finally {
+    await Promise.all(members.map((member) => member.close()));
+  }
+}
+
 function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): string {
   if (waitingFor !== undefined) return waitingFor;
   return leaderHint === undefined
     ? "it knows no leader"
     : `it has applied the log up to ${lastApplied}`;
+}
+
+/** Asks the endpoints, and then the members that have not answered there. Those can be the ones with a problem. */
+async function askAll(settings: ClientSettings): Promise<readonly Report[]> {
+  const { endpoints, timeoutMs, credentials } = settings;
+  const asked = await Promise.all(endpoints.map((each) => ask(each, timeoutMs, credentials)));
+  const answers = asked.filter((each) => "status" in each);
+  const [newest] = answers
+    .map((each) => each.status)
+    .toSorted((a, b) => b.commitIndex - a.commitIndex || b.members.length - a.members.length);
+  if (newest === undefined) return asked;
+
+  const reached = { ...settings, endpoints: answers.map(({ endpoint }) => endpoint) };
+  const missing = newest.members.filter(
+    ({ id }, at, all) =>
+      all.findIndex((each) => each.id === id) === at &&
+      !answers.some((each) => each.status.id === id),
+  );
+  const more = await Promise.all(missing.map((each) => askMember(each, newest, reached)));
+  // A member whose own address is an endpoint keeps the line of that endpoint.
+  const lines = asked.map((each) =>
+    "error" in each ? (more.find(({ endpoint }) => endpoint === each.endpoint) ?? each) : each,
+  );
+  return [...lines, ...more.filter((each) => !lines.includes(each))];
+}
+
+/**
+ * Asks a member of a cluster at its own address and through all endpoints, at the same time. From here, its address may lead nowhere or to
+ * another process, so an answer there that does not fit only counts if there is no other.
+ */
+export async function askMember(
+  { id, address }: Pick<MemberStatus, "id" | "address">,
+  { clusterUid }: RemoteStatus,
+  settings: ClientSettings,
+): Promise<Report> {
+  const own = memberAt(address, settings);
+  const others = settings.endpoints
+    .filter((endpoint) => endpoint !== address)
+    .map((through) => ({ through, member: memberAt(through, settings) }));
+  const direct = own.status().then(
+    (found): Report => ({ endpoint: address, status: found }),
+    (error: unknown): Report => ({ endpoint: address, id, error: error as RaftError }),
+  );
+  const fitting = direct.then((reply) => {
+    if ("status" in reply && reply.status.id === id && reply.status.clusterUid === clusterUid)
+      return reply;
+    throw new Error(`${id} has not answered at its address`);
+  });
+  const relayed = others.map(async ({ through, member }): Promise<Report> => {
+    const found = await member.status(id);
+    // The own address usually works, and the output should not depend on which answer is faster.
+    const first = await Promise.race([
+      fitting.catch(() => undefined),
+      delay(PREFERENCE_MS, undefined),
+    ]);
+    return first ?? { endpoint: address, status: found, through };
+  });
+  try {
+    return await Promise.any([fitting, ...relayed]).catch(() => direct);
+  } finally {
+    await Promise.all([own, ...others.map(({ member }) => member)].map((each) => each.close()));
+  }
 }
 
 /** Asks once without retries, because the status is about this moment. */
@@ -112,10 +193,7 @@ async function withMember<Result>(
   credentials: Credentials,
   work: (member: MemberClient) => Promise<Result>,
 ): Promise<Result> {
-  const member = MemberClient.connect(endpoint, {
-    timeoutMs,
-    link: new TcpClientLink(credentials),
-  });
+  const member = memberAt(endpoint, { timeoutMs, credentials });
   try {
     return await work(member);
   } finally {
@@ -123,26 +201,40 @@ async function withMember<Result>(
   }
 }
 
+function memberAt(
+  endpoint: string,
+  { timeoutMs, credentials }: Omit<ClientSettings, "endpoints">,
+): MemberClient {
+  return MemberClient.connect(endpoint, { timeoutMs, link: new TcpClientLink(credentials) });
+}
+
 /** Converts the answer to plain data. */
 export function toJson(reply: Report): unknown {
   const { endpoint } = reply;
   if ("error" in reply) {
     const { code } = reply.error;
-    return { endpoint, reachable: false, error: { code, message: withCause(reply.error) } };
+    const error = { code, message: withCause(reply.error) };
+    return { endpoint, reachable: false, id: reply.id, error };
   }
   const { leaderHint, waitingFor = null, ...rest } = reply.status;
-  return { endpoint, reachable: true, ...rest, leader: leaderHint ?? null, waitingFor };
+  const { through } = reply;
+  return { endpoint, reachable: true, through, ...rest, leader: leaderHint ?? null, waitingFor };
 }
 
 const HEADINGS = "MEMBER ADDRESS ROLE TERM LEADER COMMIT APPLIED LOG SNAPSHOT DISK".split(" ");
 
 function toText(reports: readonly Report[]): string {
   const lines = table([HEADINGS, ...reports.map(rowOf)]).split("\n");
-  return lines.map((line, at) => decorate(line, reports[at - 1])).join("\n");
+  const remarks = reports.flatMap((reply) =>
+    "status" in reply && reply.through !== undefined
+      ? [`${reply.status.id} has answered through ${reply.through}, and not at its own address.`]
+      : [],
+  );
+  return [...lines.map((line, at) => decorate(line, reports[at - 1])), ...remarks].join("\n");
 }
 
 function rowOf(reply: Report): readonly string[] {
-  if ("error" in reply) return ["-", reply.endpoint, "unreachable"];
+  if ("error" in reply) return [reply.id ?? "-", reply.endpoint, "unreachable"];
   const { id, address, role, currentTerm, leaderHint, commitIndex } = reply.status;
   const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
   return [
@@ -199,21 +291,13 @@ no keys and no values. The exit code is 1 if no endpoint responds.`,
 
 /** Writes the file even if no member has answered. */
 async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
-  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
+  const settings = clientSettings(flags);
+  const { timeoutMs, credentials } = settings;
   if (!flags.force) assertAbsent(path);
 
-  const asked = await Promise.all(
-    endpoints.map((endpoint) => ask(endpoint, timeoutMs, credentials)),
-  );
-  // Members that the user has not named can be those with the problem.
-  const known = asked.flatMap((each) => ("status" in each ? each.status.members : []));
-  const others = new Set(known.map(({ address }) => address));
-  for (const endpoint of endpoints) others.delete(endpoint);
-  const more = await Promise.all(
-    [...others].map((address) => ask(address, timeoutMs, credentials)),
-  );
+  const asked = await askAll(settings);
   const members = await Promise.all(
-    [...asked, ...more].map(async (each) => ({
+    asked.map(async (each) => ({
       status: toJson(each),
       diagnostics: await diagnosticsAt(each, timeoutMs, credentials),
     })),
@@ -236,8 +320,9 @@ async function diagnosticsAt(
 ): Promise<unknown> {
   if ("error" in asked) return null;
   try {
-    return await withMember(asked.endpoint, timeoutMs, credentials, (member) =>
-      member.diagnostics(),
+    // Behind a balancer, a new connection can lead to another member.
+    return await withMember(asked.through ?? asked.endpoint, timeoutMs, credentials, (member) =>
+      member.diagnostics(asked.status.id),
     );
   } catch (error) {
     if (isRaftError(error) && error.code !== "RAFT_FORBIDDEN")
