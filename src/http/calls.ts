@@ -3,6 +3,7 @@
 import { isRaftError, rejection } from "../errors.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import { refusalError } from "../kv/client/calls.ts";
+import type { StoreCalls } from "../kv/client/calls.ts";
 import type { ClientParts, KvClient } from "../kv/client/client.ts";
 import { uuidOf } from "../kv/client/jobs/attempt.ts";
 import { stored } from "../kv/client/keys.ts";
@@ -23,7 +24,10 @@ import type { Place } from "./shapes.ts";
 
 /** Everything that a call can use. */
 export interface Context extends ClientParts {
+  /** It can have the role of an operator, so it must send no command that belongs to a lease. */
   readonly client: KvClient;
+  /** Sends commands with the rights of an application. */
+  readonly store: StoreCalls;
   /** The address of the caller. */
   readonly address: string | undefined;
   /** Starts the long poll of the request. It ends after a while, or with the connection. Throws `RAFT_OVERLOADED` if too many polls wait. */

@@ -5,8 +5,11 @@ import type { Socket } from "node:net";
 import { isRaftError, rejection } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
+import { storeCalls } from "../kv/client/calls.ts";
+import type { StoreCalls } from "../kv/client/calls.ts";
 import { partsOf } from "../kv/client/client.ts";
 import type { ClientParts, KvClient } from "../kv/client/client.ts";
+import { encodeAsApplication } from "../kv/rights.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { Scope } from "../util/scope.ts";
@@ -71,7 +74,7 @@ const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name
 
 /**
  * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/http.md. It reads the body itself, so no other handler may do
- * so before. Throws `RAFT_INVALID_OPTION`.
+ * so before. Callers have the rights of an application, even if `client` is an operator. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * const handler = httpHandler(connect("10.0.0.1:7000"));
@@ -95,8 +98,9 @@ export class Front {
   onAdmitted: (socket: Socket) => void = () => undefined;
   readonly #client: KvClient;
   readonly #parts: ClientParts;
+  readonly #store: StoreCalls;
   readonly #clock: Clock;
-  readonly #isToken: ((given: string) => boolean) | undefined;
+  #isToken: ((given: string) => boolean) | undefined;
   readonly #hosts: readonly string[];
   readonly #closing = new AbortController();
   /** Ends when the front is closing and all requests are answered. */
@@ -112,14 +116,19 @@ export class Front {
   constructor(client: KvClient, { token, hosts = [] }: HttpOptions) {
     this.#client = client;
     this.#parts = partsOf(client);
+    this.#store = storeCalls(this.#parts.calls, encodeAsApplication);
     this.#clock = this.#parts.calls.settings.clock;
-    this.#isToken = token === undefined ? undefined : matcherOf(token);
+    if (token !== undefined) this.setToken(token);
     this.#hosts = hosts.map((name) => name.toLowerCase());
     this.#closed = new Scope(this.#clock);
   }
 
   readonly handle = (request: IncomingMessage, response: ServerResponse): void =>
     void this.#serve(request, response);
+
+  setToken(token: string): void {
+    this.#isToken = matcherOf(token);
+  }
 
   close(): Promise<void> {
     this.#closing.abort(rejection("RAFT_STOPPED", "the server is stopping: ask another one"));
@@ -185,11 +194,11 @@ export class Front {
     });
     const clusters: string[] = [];
     const fields = route.request.read("", jsonIn(body), clusters);
-    const { calls, store, ids } = this.#parts;
+    const { calls, ids } = this.#parts;
     const context: Context = {
       client: this.#client,
       calls,
-      store,
+      store: this.#store,
       ids,
       address: request.socket.remoteAddress,
       startPoll: () => (held.poll = this.#startPoll(response)),

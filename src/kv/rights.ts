@@ -4,11 +4,19 @@
  * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, or release their locks.
  * The leader cannot check that before the log: the entry that grants the lease may not be applied yet. So it puts the name of the application in
  * front of the command, and the state machine compares it.
+ *
+ * A client with a higher role gives it up for one command by putting the name `http` in front itself. The server for HTTP does so for its callers.
  */
 
 import type { CommandRights, Privilege } from "../server/guard.ts";
-import { attributed, decodeCommand, FORMAT_VERSION, typeIn } from "./protocol/commands.ts";
-import type { CommandType, KvResult } from "./protocol/commands.ts";
+import {
+  attributed,
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+  typeIn,
+} from "./protocol/commands.ts";
+import type { CommandType, KvCommand, KvResult } from "./protocol/commands.ts";
 
 /** "holder": every role, but an application only for its own leases. */
 const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "member">> = {
@@ -62,9 +70,14 @@ const senders: ReadonlyMap<string | undefined, string> = new Map(Object.entries(
 const OF_LEADER: Privilege = { role: "member", action: "send a command of the leader" };
 const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
 
+/** The name of the application that callers over HTTP are, unless the client of their server is an application itself. */
+export const HTTP_APPLICATION = "http";
+
+const FOR_HTTP = attributed(new Uint8Array(), HTTP_APPLICATION);
+
 export const storeRights: CommandRights = {
   privilegeOf(payload) {
-    const type = typeIn(payload);
+    const type = typeIn(withoutName(payload));
     // A type that this build does not know needs no privilege, because the command is invalid on all members.
     const sender = type === undefined ? "member" : senders.get(type);
     if (sender !== "operator") return sender === "member" ? OF_LEADER : undefined;
@@ -72,7 +85,23 @@ export const storeRights: CommandRights = {
     const details = command?.type === "revoke-lease" ? `: lease ${command.lease}` : "";
     return { role: "operator", action: "force the release of a lease and its locks", details };
   },
-  attributed: (payload, name) =>
-    senders.get(typeIn(payload)) === "holder" ? attributed(payload, name) : payload,
+  attributed(payload, name) {
+    const command = withoutName(payload);
+    return senders.get(typeIn(command)) === "holder" ? attributed(command, name) : payload;
+  },
   missingIn: (result) => ((result as KvResult).status === "foreign" ? OF_OTHERS : undefined),
 };
+
+/** Encodes a command so that it can only use the leases of an application, whatever role the client has. */
+export function encodeAsApplication(command: KvCommand): Uint8Array {
+  const payload = encodeCommand(command);
+  return SENDERS[command.type] === "holder" ? attributed(payload, HTTP_APPLICATION) : payload;
+}
+
+/** Removes the name that `encodeAsApplication` puts in front of a command. Any other name stays, so that only a member may send it. */
+function withoutName(payload: Uint8Array): Uint8Array {
+  if (payload[0] !== FOR_HTTP[0] || FOR_HTTP.some((byte, at) => payload[at] !== byte))
+    return payload;
+  const command = payload.subarray(FOR_HTTP.length);
+  return senders.get(typeIn(command)) === "holder" ? command : payload;
+}

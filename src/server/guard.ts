@@ -77,10 +77,12 @@ export class Guard {
 
   /** Returns the error if the result of a session command says that the client was not allowed to send it. */
   checkResult(value: unknown): RaftError | undefined {
-    if (!this.#isApplication || this.#rights === undefined) return undefined;
+    if (this.#rights === undefined) return undefined;
     const outcome = value as SessionResult<unknown>;
     const missing = outcome.type === "applied" ? this.#rights.missingIn(outcome.result) : undefined;
-    return missing && this.#refuse(missing);
+    return (
+      missing && this.#refuse(missing, this.#isApplication ? "" : "acts for an application, which ")
+    );
   }
 
   /** Returns the part of a status that the client may see. It names the fields, so that a new one is hidden from applications. */
@@ -132,8 +134,8 @@ export class Guard {
     }
   }
 
-  #refuse({ role, action }: Privilege): RaftError {
-    const problem = `may not ${action}: that needs the role ${role}`;
+  #refuse({ role, action }: Privilege, preface = ""): RaftError {
+    const problem = `${preface}may not ${action}: that needs the role ${role}`;
     // The logger limits repetitions of a line. With the port, each new connection would get around that.
     const host = this.#remote.replaceAll(/(?<=\]|\.\d+):\d+/g, "");
     this.#logger.warn(`RAFT_FORBIDDEN: ${this.#describe(host)} ${problem}`);

@@ -286,3 +286,28 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
     body: { message: expect.stringContaining("does not know the machine") as string },
   });
 });
+
+test("a caller cannot use the lease of another client, although the client of the server is an operator (http rule 14)", async () => {
+  const { front, client } = await start();
+  await client.lock("l").acquire();
+  const locks = await client.listLocks();
+  const lease = (await front.grant()).replace(/\d+$/, String(locks[0]?.lease));
+  const request = { lease, request: locks[0]?.request };
+
+  for (const [name, body] of Object.entries({
+    "leases/renew": { lease },
+    "locks/acquire": { ...request, name: "other" },
+    "locks/release": { ...request, name: "l" },
+    "workers/start": { ...request, queue: "q" },
+    "workers/finish": { ...request, ends: [{ type: "returned", claim: 1 }] },
+    "workers/leave": request,
+    "leases/end": { lease },
+  })) {
+    expect(await front.post(name, body), name).toMatchObject({
+      status: 403,
+      body: { code: "RAFT_FORBIDDEN", outcome: "rejected" },
+    });
+  }
+
+  expect(await client.listLocks()).toMatchObject([{ name: "l", token: locks[0]?.token }]);
+});

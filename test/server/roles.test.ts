@@ -19,7 +19,7 @@ import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
 import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
 import { queries } from "../../src/kv/protocol/queries.ts";
 import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
-import { storeRights } from "../../src/kv/rights.ts";
+import { encodeAsApplication, storeRights } from "../../src/kv/rights.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { decode } from "../../src/codec/msgpack.ts";
 import { RaftNode } from "../../src/node/node.ts";
@@ -203,6 +203,10 @@ const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
     ...examples.map((each): Attempt => [COMMAND_ROWS[each.type], numbered(encodeCommand(each))]),
     [LEADER, numbered(stamped(put, 2 ** 49))],
     [LEADER, numbered(attributed(encodeCommand({ type: "end-lease", lease: 5 }), "blog"))],
+    [STORE, numbered(encodeAsApplication({ type: "end-lease", lease: 5 }))],
+    [LEADER, numbered(attributed(encodeCommand({ type: "revoke-lease", lease: 5 }), "http"))],
+    [LEADER, numbered(attributed(stamped(put, 2 ** 49), "http"))],
+    [LEADER, numbered(attributed(encodeAsApplication({ type: "end-lease", lease: 5 }), "http"))],
   ],
   read: reads("read"),
   "lease-read": reads("lease-read"),
@@ -310,6 +314,26 @@ describe("the lease of an application", () => {
     expect(await world.command(blog, end)).toBe("RAFT_FORBIDDEN");
     expect(await world.command(shop, end)).toBe("ok");
     expect(await locks()).toEqual([]);
+  });
+
+  test("store rule 95: an operator can act for the application http, but another application keeps its own name", async () => {
+    const { world, locks, id } = await holding({ name: "http", role: "application" });
+    const end = encodeAsApplication({ type: "end-lease", lease: id.lease });
+    expect(await world.command(blog, end)).toBe("RAFT_FORBIDDEN");
+    expect(await world.command(ann, end)).toBe("ok");
+    expect(await locks()).toEqual([]);
+  });
+
+  test("store rule 95: is safe from an operator that acts for the application http", async () => {
+    const { world, id } = await holding(shop);
+    const end = encodeAsApplication({ type: "end-lease", lease: id.lease });
+    expect(await world.command(ann, end)).toBe("RAFT_FORBIDDEN");
+    expect(world.log).toEqual([
+      expect.stringContaining(
+        '"ann" at 10.0.0.9 acts for an application, which may not use the lease',
+      ),
+    ]);
+    expect(await world.command(shop, end)).toBe("ok");
   });
 
   test("an operator revokes it, and the log has the name of the operator", async () => {

@@ -89,7 +89,10 @@ const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
   "leave",
 ] as const);
 
-export function storeCalls(calls: Calls): StoreCalls {
+export function storeCalls(
+  calls: Calls,
+  encode: (command: KvCommand) => Uint8Array = encodeCommand,
+): StoreCalls {
   const loop = loopOf(calls.settings.clock);
   const deliver = <Value>({ type }: KvCommand | MachineQuery, value: Value) =>
     INTERNAL.has(type) ? value : loop.admit(value);
@@ -115,7 +118,7 @@ export function storeCalls(calls: Calls): StoreCalls {
       return calls.hasAnswered;
     },
     call: (command, options, rules) =>
-      orReject(() => propose(calls, command, deliver, options, rules)),
+      orReject(() => propose(calls, command, encode(command), deliver, options, rules)),
     get: (key, convert, options) =>
       orReject(() => {
         machineQueryFrom({ type: "get", key });
@@ -132,12 +135,12 @@ export function storeCalls(calls: Calls): StoreCalls {
 function propose<Result>(
   calls: Calls,
   command: KvCommand,
+  bytes: Uint8Array,
   deliver: <Value>(command: KvCommand, value: Value) => Value | Promise<Value>,
   options: CallOptions | undefined,
   rules: Rules | undefined,
 ): Promise<Applied<Result>> {
   const { clock } = calls.settings;
-  const bytes = encodeCommand(command);
   const conditions = packingOf(command) ?? {
     // In another timeline, the same id can belong to the lease of another client.
     timeline: refersToLease(command) ? calls.timeline : "",

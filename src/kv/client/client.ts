@@ -91,7 +91,6 @@ const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn
 /** The parts of a client with which `quorate/http` sends commands for its callers. */
 export interface ClientParts {
   readonly calls: Calls;
-  readonly store: StoreCalls;
   readonly ids: JobIds;
 }
 
@@ -153,7 +152,7 @@ export class KvClient implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
-    allParts.set(this, { calls, store: this.#store, ids: this.#ids });
+    allParts.set(this, { calls, ids: this.#ids });
   }
 
   /** Returns the value of a key. */
