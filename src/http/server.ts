@@ -2,8 +2,9 @@
 
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { createServer as createTlsServer } from "node:https";
+import { Server as TlsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
+import { createSecureContext } from "node:tls";
 import { messageOf, rejection } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { KvClient } from "../kv/client/client.ts";
@@ -27,6 +28,11 @@ export interface HttpServerOptions extends HttpOptions {
 export interface HttpServer {
   /** For example `http://127.0.0.1:7180`. */
   readonly url: string;
+  /**
+   * Replaces the token for further requests, and the certificate for new connections. Throws `RAFT_INVALID_OPTION` and changes nothing if one of
+   * them is invalid, or if `tls` is given to a server that has started without it.
+   */
+  setCredentials(changes: Pick<HttpServerOptions, "token" | "tls">): void;
   /** Stops listening, answers waiting polls at once, and finishes the other requests. Closes neither the client nor a lease. */
   close(): Promise<void>;
 }
@@ -75,6 +81,18 @@ export async function serveHttp(client: KvClient, options: HttpServerOptions): P
   const { port } = server.address() as AddressInfo;
   return {
     url: `${tls === undefined ? "http" : "https"}://${formatAddress({ ...address, port })}`,
+    setCredentials(changes) {
+      checkOptions(changes, { token: rules.token, tls: rules.tls });
+      if (changes.tls !== undefined) {
+        if (!(server instanceof TlsServer))
+          throw rejection(
+            "RAFT_INVALID_OPTION",
+            "HTTPS cannot be introduced at run time: start again with it",
+          );
+        server.setSecureContext(checked(changes.tls));
+      }
+      if (changes.token !== undefined) front.setToken(changes.token);
+    },
     async close() {
       const limit = new Scope(systemClock);
       server.close(() => limit.end());
@@ -88,10 +106,17 @@ export async function serveHttp(client: KvClient, options: HttpServerOptions): P
 }
 
 function serverWith(tls: HttpServerOptions["tls"]): ReturnType<typeof createServer> {
-  if (tls === undefined) return createServer(TIMEOUTS);
+  return tls === undefined
+    ? createServer(TIMEOUTS)
+    : new TlsServer({ ...TIMEOUTS, ...checked(tls) });
+}
+
+function checked(tls: NonNullable<HttpServerOptions["tls"]>): typeof tls {
   try {
-    if (!tls.cert || !tls.key) throw new TypeError("it needs cert and key");
-    return createTlsServer({ ...TIMEOUTS, cert: tls.cert, key: tls.key });
+    const { cert, key } = tls;
+    if (!cert || !key) throw new TypeError("it needs cert and key");
+    createSecureContext({ cert, key });
+    return { cert, key };
   } catch (error) {
     throw rejection("RAFT_INVALID_OPTION", `tls cannot be used for HTTPS: ${messageOf(error)}`);
   }

@@ -71,7 +71,7 @@ const OF_LEADER: Privilege = { role: "member", action: "send a command of the le
 const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
 
 /** The name of the application that callers over HTTP are, unless the client of their server is an application itself. */
-export const HTTP_APPLICATION = "http";
+const HTTP_APPLICATION = "http";
 
 const FOR_HTTP = attributed(new Uint8Array(), HTTP_APPLICATION);
 

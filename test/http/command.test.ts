@@ -3,6 +3,7 @@
 import { execFile, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
+import { request } from "node:https";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -21,6 +22,7 @@ import {
   startMember,
   temporaryFolder,
 } from "../cli/support.ts";
+import { certificate } from "../transport/fixtures.ts";
 import { Caller, PATIENCE, seats, statusOn } from "./support.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
@@ -31,9 +33,7 @@ const hasTools = ["curl", "jq", "bash"].every(
 const run = promisify(execFile);
 
 /** Starts a cluster of one member. */
-async function startStore(
-  secret?: string,
-): Promise<{ readonly address: string; readonly client: KvClient }> {
+async function startStore(secret?: string) {
   const address = `127.0.0.1:${await freePorts()}`;
   const parts = { storage: memoryStorage(), transport: new TcpTransport({ secret }) };
   const members = [{ id: "n1", address }];
@@ -47,7 +47,7 @@ async function startStore(
   const client = KvClient.connect({ endpoints: [address], link: new TcpClientLink({ secret }) });
   onTestFinished(() => client.close());
   await client.delete("none");
-  return { address, client };
+  return { address, client, transport: parts.transport };
 }
 
 async function startServer(address: string, ...more: readonly string[]) {
@@ -67,7 +67,9 @@ test("all curl lines of the guide print what the guide shows", async ({ skip }) 
   skip(!hasTools, "curl, jq or bash was not found");
   const { front } = await startServer((await startStore()).address);
   const blocks = [...guide.matchAll(/^```sh\n([^]*?)```/gm)].map(([, block = ""]) => block);
-  const script = blocks.filter((block) => block.includes("curl ")).join("");
+  const lines = blocks.filter((block) => block.includes("curl ")).join("");
+  // The lines do not renew their lease, which must outlast the test.
+  const script = lines.replaceAll("15000", "600000");
 
   const own = script.replaceAll("127.0.0.1:7180", new URL(front.url).host);
   const { stdout } = await run("bash", ["-euo", "pipefail", "-c", own]);
@@ -195,27 +197,81 @@ test("a server with HTTPS and a token file answers a caller that has the token, 
   });
 });
 
-test("a server that gets the secret is only an application, and shares its leases with one that gets the token", async () => {
+test("a server that gets the secret is only an application, and shares its leases with those that get its token or that of an operator (http rule 14)", async () => {
   const [secret, folder] = [createSecret(), await temporaryFolder()];
   const { address, client } = await startStore(secret);
   const startWith = async (name: string, text: string): Promise<Caller> => {
     await writeFile(join(folder, name), `${text}\n`);
     return (await startServer(address, "--secret-file", join(folder, name))).front;
   };
-  const [front, other] = await Promise.all([
+  const [front, other, operator] = await Promise.all([
     startWith("secret", secret),
     startWith("token", createToken(secret, "http")),
+    startWith("operator", createToken(secret, "ann", "operator")),
   ]);
   const lease = await front.grant();
   const foreign = await client.grantLease();
 
   await other.call("leases/renew", { lease });
+  await operator.call("leases/renew", { lease });
   const forced = await front.post("leases/end", {
     lease: lease.replace(/\d+$/, String(foreign.id)),
   });
 
   expect(forced).toMatchObject({ status: 403, body: { code: "RAFT_FORBIDDEN" } });
   expect(await client.listLeases()).toHaveLength(2);
+});
+
+test("SIGHUP makes the server load its secret, its token and its certificate again, unless they are invalid (http rule 15)", async () => {
+  const [old, next, folder] = [createSecret(), createSecret(), await temporaryFolder()];
+  const { address, transport } = await startStore(old);
+  const write = async (secret: string, token: string, owner: string): Promise<string[]> => {
+    const { cert, key } = certificate(owner);
+    const files = {
+      "secret-file": secret,
+      "token-file": token,
+      "https-cert": cert,
+      "https-key": key,
+    };
+    for (const [name, content] of Object.entries(files))
+      await writeFile(join(folder, name), content);
+    return Object.keys(files).flatMap((name) => [`--${name}`, join(folder, name)]);
+  };
+  const [first, second] = ["the-first-token-of-the-test", "the-second-token-of-the-test"];
+  const { program, front } = await startServer(address, ...(await write(old, first, "n1")));
+  /** Rejects unless the server has a certificate with this name. */
+  const statusWith = (token: string, servername: string) =>
+    new Promise<number | undefined>((resolve, reject) => {
+      const headers = { "content-type": "application/json", authorization: `Bearer ${token}` };
+      const options = {
+        method: "POST",
+        headers,
+        servername,
+        ca: certificate("n1").ca,
+        agent: false,
+      };
+      request(`${front.url}/v1/leases/grant`, options, (answer) =>
+        resolve(answer.resume().statusCode),
+      )
+        .on("error", reject)
+        .end("{}");
+    });
+
+  await write("hidden", "hidden", "n2");
+  program.signal("SIGHUP");
+  await program.shows(/keeps its former[^]*keeps its former/);
+  expect(await statusWith(first, "n1")).toBe(200);
+  transport.setCredentials({ secret: [next, old] });
+  await write(next, second, "n2");
+  program.signal("SIGHUP");
+  await program.shows(/has loaded[^]*has loaded/);
+  transport.setCredentials({ secret: next });
+
+  expect([await statusWith(first, "n2"), await statusWith(second, "n2")]).toEqual([401, 200]);
+  program.signal("SIGTERM");
+  const { code, stderr } = await program.ended;
+  expect(code).toBe(0);
+  for (const text of ["hidden", old, next, first, second]) expect(stderr).not.toContain(text);
 });
 
 test("quorate http refuses to listen beyond loopback without protection, with the exit code 2 (http rule 10)", async () => {

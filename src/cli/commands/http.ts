@@ -2,12 +2,14 @@
 
 import { once } from "node:events";
 import type { Command } from "commander";
+import { messageOf } from "../../errors.ts";
 import { openApiDocument, serveHttp } from "../../http/index.ts";
-import type { HttpServerOptions } from "../../http/index.ts";
+import type { HttpServer, HttpServerOptions } from "../../http/index.ts";
 import { KvClient } from "../../kv/index.ts";
 import { createToken, TcpClientLink } from "../../transport/tcp.ts";
+import { lineLogger } from "../../util/line-logger.ts";
 import { clientSettings, connecting, DURATION, integerOption } from "../arguments.ts";
-import { contentOf, itemsOf, textOption } from "../arguments.ts";
+import { contentOf, credentialsFrom, itemsOf, textOption } from "../arguments.ts";
 import type { ClientSettings } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print } from "../terminal.ts";
@@ -21,7 +23,8 @@ export function http(command: Command): void {
 JSON object; docs/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 
-Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.`,
+Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
+SIGHUP makes it read the files of its secret, its token and its certificates again.`,
     )
     .addOption(
       textOption("--listen <HOST:PORT>", "address of this server").default("127.0.0.1:7180"),
@@ -48,29 +51,65 @@ Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C e
       const { listen, tokenFile, httpsCert, httpsKey, allowHost, insecure } = flags;
       if ((httpsCert === undefined) !== (httpsKey === undefined))
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
-      const [cert, key] = [contentOf("https-cert", httpsCert), contentOf("https-key", httpsKey)];
-      await serve(clientSettings(flags), {
-        listen,
-        insecure,
-        token: contentOf("token-file", tokenFile)?.trim(),
-        hosts: allowHost === undefined ? undefined : itemsOf(allowHost),
-        tls: cert === undefined || key === undefined ? undefined : { cert, key },
-      });
+      const { credentials: _, ...settings } = clientSettings(flags);
+      const hosts = allowHost === undefined ? undefined : itemsOf(allowHost);
+      await serve(
+        settings,
+        { listen, insecure, hosts },
+        {
+          forCluster: () => asApplication(credentialsFrom(flags)),
+          forCallers() {
+            const [cert, key] = [
+              contentOf("https-cert", httpsCert),
+              contentOf("https-key", httpsKey),
+            ];
+            const tls = cert === undefined || key === undefined ? undefined : { cert, key };
+            return { token: contentOf("token-file", tokenFile)?.trim(), tls };
+          },
+        },
+      );
     });
 }
 
-/** Serves until a signal arrives. */
-async function serve(settings: ClientSettings, options: HttpServerOptions): Promise<void> {
-  const { credentials, ...rest } = settings;
-  const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
-  const client = KvClient.connect({ ...rest, link: new TcpClientLink(asApplication(credentials)) });
+/** Reads the files of the credentials. Throws `UsageError`. */
+interface CredentialFiles {
+  forCluster(): ClientSettings["credentials"];
+  forCallers(): Pick<HttpServerOptions, "token" | "tls">;
+}
+
+/** Serves until SIGINT or SIGTERM arrives. */
+async function serve(
+  settings: Omit<ClientSettings, "credentials">,
+  options: HttpServerOptions,
+  files: CredentialFiles,
+): Promise<void> {
+  const stop = abortOn("SIGINT", "SIGTERM");
+  const link = new TcpClientLink(files.forCluster());
+  const client = KvClient.connect({ ...settings, link });
   try {
-    const server = await serveHttp(client, options);
+    const starting = serveHttp(client, { ...options, ...files.forCallers() });
+    const reloadAll = (server: HttpServer): void => {
+      reload("the cluster", () => link.setCredentials(files.forCluster()));
+      reload("callers", () => server.setCredentials(files.forCallers()));
+    };
+    process.on("SIGHUP", () => void starting.then(reloadAll, () => undefined));
+    const server = await starting;
     print(`Listening on ${server.url}`);
     if (!stop.aborted) await once(stop, "abort");
     await server.close();
   } finally {
     await client.close();
+  }
+}
+
+/** A server must survive a file that is missing or half written. */
+function reload(side: string, load: () => void): void {
+  const logger = lineLogger("http", (line) => void process.stderr.write(line));
+  try {
+    load();
+    logger.info(`has loaded its credentials for ${side}`);
+  } catch (error) {
+    logger.error(`keeps its former credentials for ${side}: ${messageOf(error)}`);
   }
 }
 
