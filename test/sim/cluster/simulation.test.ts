@@ -1,7 +1,8 @@
 /** Tests of whole runs: they have no violations, are reproducible, and depend only on the schedule. */
 
 import { runProfile } from "../../../sim/profiles/run.ts";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { SimTransport } from "../../../sim/network/network.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { PROFILES } from "../../../sim/schedule/schedule.ts";
 import type { Schedule } from "../../../sim/schedule/schedule.ts";
@@ -28,6 +29,31 @@ describe("runs without violations", () => {
       expect(counts.committed).toBeGreaterThan(0);
     }
   });
+});
+
+test("clients behind a balancer get answers of the leader on connections that followers pass on", async () => {
+  const { relay } = Object.getOwnPropertyDescriptors(SimTransport.prototype);
+  let answers = 0;
+  const spy = vi.spyOn(SimTransport.prototype, "relay");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(function (this: SimTransport, client, name, handler, signal) {
+    let frames = 0;
+    const onFrame = (frame: Uint8Array): void => {
+      // The first frame only introduces the cluster.
+      if ((frames += 1) > 1) answers += 1;
+      handler.onFrame(frame);
+    };
+    return relay.value?.call(this, client, name, { ...handler, onFrame }, signal) ?? expect.fail();
+  });
+  // The generator itself must put clients behind a balancer.
+  const schedules = Array.from({ length: 100 }, (_, seed) => generate(seed, { ...SHORT, nodes: 3 }))
+    .filter(({ clients }) => clients.some(({ hasBalancer }) => hasBalancer))
+    .slice(0, 4);
+
+  for (const schedule of schedules)
+    expect((await runProfile(schedule)).violation, `seed ${schedule.seed}`).toBeUndefined();
+
+  expect(answers).toBeGreaterThan(10);
 });
 
 describe("reproducible runs", () => {
