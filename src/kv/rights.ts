@@ -3,7 +3,8 @@
  *
  * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, or release their locks.
  * The leader cannot check that before the log: the entry that grants the lease may not be applied yet. So it puts the name of the application in
- * front of the command, and the state machine compares it.
+ * front of the command, and the state machine compares it. An operator may use any lease. Its name is compared in the same way, so that the
+ * leader can log a release that it has forced with the commands of a holder.
  *
  * A client with a higher role gives it up for one command by putting the name `http` in front itself. The server for HTTP does so for its callers.
  */
@@ -16,7 +17,8 @@ import {
   FORMAT_VERSION,
   typeIn,
 } from "./protocol/commands.ts";
-import type { CommandType, KvCommand, KvResult } from "./protocol/commands.ts";
+import type { CommandType, Forced, KvCommand, KvResult } from "./protocol/commands.ts";
+import { OK } from "./protocol/results.ts";
 
 /** "holder": every role, but an application only for its own leases. */
 const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "member">> = {
@@ -67,6 +69,14 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
 
 const senders: ReadonlyMap<string | undefined, string> = new Map(Object.entries(SENDERS));
 
+/** The commands that begin a lease, or take it, a lock or a worker away from its holder. */
+const NAMING_OPERATORS: ReadonlySet<string | undefined> = new Set<CommandType>([
+  "grant-lease",
+  "end-lease",
+  "release",
+  "leave",
+]);
+
 const OF_LEADER: Privilege = { role: "member", action: "send a command of the leader" };
 const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
 
@@ -85,9 +95,18 @@ export const storeRights: CommandRights = {
     const details = command?.type === "revoke-lease" ? `: lease ${command.lease}` : "";
     return { role: "operator", action: "force the release of a lease and its locks", details };
   },
-  attributed(payload, name) {
+  attributed(payload, { name, role }) {
+    // A command with the name `http` in front has no type here, so it keeps that name.
+    if (role === "operator")
+      return NAMING_OPERATORS.has(typeIn(payload)) ? attributed(payload, name, true) : payload;
     const command = withoutName(payload);
     return senders.get(typeIn(command)) === "holder" ? attributed(command, name) : payload;
+  },
+  forcedIn(result) {
+    const { forcedLease } = result as Partial<Forced>;
+    if (forcedLease === undefined) return undefined;
+    const deed = `has forced a release with the lease of another client: lease ${forcedLease}`;
+    return { deed, result: OK };
   },
   missingIn: (result) => ((result as KvResult).status === "foreign" ? OF_OTHERS : undefined),
 };

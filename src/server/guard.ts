@@ -29,8 +29,10 @@ export interface Privilege {
 export interface CommandRights {
   /** Returns `undefined` if every role may send these bytes. */
   privilegeOf(payload: Uint8Array): Privilege | undefined;
-  /** Returns the payload that enters the log if the application with this name sends the command. */
-  attributed(payload: Uint8Array, name: string): Uint8Array;
+  /** Returns the payload that enters the log if this application or operator sends the command. */
+  attributed(payload: Uint8Array, caller: Caller): Uint8Array;
+  /** If a result shows that an operator has used its privilege, returns the end of the line in the log, and the result for the client. */
+  forcedIn(result: unknown): { readonly deed: string; readonly result: unknown } | undefined;
   /** Returns the privilege that an application has lacked, if the state machine has refused its command with this result. */
   missingIn(result: unknown): Privilege | undefined;
 }
@@ -70,8 +72,8 @@ export class Guard {
 
   /** Returns the session command that enters the log. */
   attributed(command: Uint8Array): Uint8Array {
-    const payload = this.#isApplication ? payloadIn(command) : undefined;
-    const changed = payload && this.#rights?.attributed(payload, this.#caller.name);
+    const payload = this.#caller.role === "member" ? undefined : payloadIn(command);
+    const changed = payload && this.#rights?.attributed(payload, this.#caller);
     return changed === undefined || changed === payload ? command : withPayload(command, changed);
   }
 
@@ -83,6 +85,16 @@ export class Guard {
     return (
       missing && this.#refuse(missing, this.#isApplication ? "" : "acts for an application, which ")
     );
+  }
+
+  /** Logs what only the result of an operator's session command shows. Returns the result for the client. */
+  logged<Result>(value: Result): Result {
+    if (this.#caller.role !== "operator" || this.#rights === undefined) return value;
+    const outcome = value as SessionResult<unknown>;
+    const forced = outcome.type === "applied" ? this.#rights.forcedIn(outcome.result) : undefined;
+    if (forced === undefined) return value;
+    this.#logger.info(`${this.#describe(this.#remote)} ${forced.deed}`);
+    return { ...value, result: forced.result };
   }
 
   /** Returns the part of a status that the client may see. It names the fields, so that a new one is hidden from applications. */

@@ -113,7 +113,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   canWait: anyFunction,
   writesIn: anyFunction,
   rewriter: hasMethods("wants", "add"),
-  rights: hasMethods("privilegeOf", "attributed", "missingIn"),
+  rights: hasMethods("privilegeOf", "attributed", "forcedIn", "missingIn"),
   maxOutstanding: integer(1),
   timeline: hasMethods("marksAfter"),
 };
@@ -289,10 +289,11 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     if (this.#isBehind) this.#flush();
   }
 
-  completed(requestId: number, index: LogIndex, value: Result): void {
+  completed(requestId: number, index: LogIndex, result: Result): void {
     this.#shared.writes.onAnswer(this.#takeWrites(requestId));
-    const refusal = this.#guard.checkResult(value);
+    const refusal = this.#guard.checkResult(result);
     if (refusal !== undefined) return this.#fail(requestId, refusal);
+    const value = this.#guard.logged(result);
     this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
   }
 

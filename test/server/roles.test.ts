@@ -201,6 +201,7 @@ const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
   propose: [
     ...Object.values(SESSION_COMMANDS),
     ...examples.map((each): Attempt => [COMMAND_ROWS[each.type], numbered(encodeCommand(each))]),
+    [LEADER, numbered(attributed(encodeCommand({ type: "end-lease", lease: 5 }), "bob", true))],
     [LEADER, numbered(stamped(put, 2 ** 49))],
     [LEADER, numbered(attributed(encodeCommand({ type: "end-lease", lease: 5 }), "blog"))],
     [STORE, numbered(encodeAsApplication({ type: "end-lease", lease: 5 }))],
@@ -343,6 +344,40 @@ describe("the lease of an application", () => {
     expect(world.log).toEqual([
       `the operator "ann" at 10.0.0.9:4711 asks to force the release of a lease and its locks: lease ${id.lease}`,
     ]);
+  });
+});
+
+describe("an operator that sends the commands of a holder", () => {
+  const bob: Caller = { name: "bob", role: "operator" };
+  const namesake: Caller = { name: "ann", role: "application" };
+
+  test.each([
+    ["end-lease", shop],
+    ["end-lease", bob],
+    ["end-lease", namesake],
+    ["release", shop],
+    ["leave", shop],
+  ] as const)(
+    "store rule 95: the log names the operator if %s names the lease of %o",
+    async (type, holder) => {
+      const { world, id } = await holding(holder);
+      const example = examples.find((each) => each.type === type);
+      expect(await world.command(ann, { ...example, ...id } as KvCommand)).toBe("ok");
+      expect(world.log).toEqual([
+        `the operator "ann" at 10.0.0.9:4711 has forced a release with the lease of another client: lease ${id.lease}`,
+      ]);
+    },
+  );
+
+  test("the end of its own lease is not logged, and an application with its name cannot end it", async () => {
+    const { world, locks, id } = await holding(ann);
+    const end = { type: "end-lease", lease: id.lease } as const;
+    expect(await world.command(ann, end)).toBe("ok");
+    expect([await locks(), world.log]).toEqual([[], []]);
+
+    const other = await holding(ann);
+    const attack = { ...end, lease: other.id.lease };
+    expect(await other.world.command(namesake, attack)).toBe("RAFT_FORBIDDEN");
   });
 });
 

@@ -5,6 +5,7 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
+import type { Sender } from "../protocol/commands.ts";
 import type {
   AnswerOfLeases,
   GrantLeaseCommand,
@@ -43,6 +44,8 @@ interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
   readonly deadline: number;
   /** The name of the application that was granted the lease. Missing if it was an operator or a member. */
   readonly owner?: string;
+  /** The name of the operator that was granted the lease. */
+  readonly operator?: string;
   /** Number of references. */
   readonly references: number;
   /** Request numbers that were used or will not be used any more. The first range begins with 0. */
@@ -64,12 +67,13 @@ export class Leases {
   grant(
     { ttlMs, host, process, wallTime }: GrantLeaseCommand,
     moment: Moment,
-    owner?: string,
+    sender?: Sender,
   ): void {
     const deadline = timeAfter(moment, ttlMs);
     const epoch = Math.min(MAX_EPOCH, Math.max(0, wallTime - moment.time));
     const lease = { ttlMs, host, process, epoch, deadline, references: 0, usedNumbers: [0, 1] };
-    this.#leases.set(String(moment.index), owner === undefined ? lease : { ...lease, owner });
+    const name = sender && (sender.isOperator ? { operator: sender.name } : { owner: sender.name });
+    this.#leases.set(String(moment.index), { ...lease, ...name });
     this.#deadlines.set(deadlineOf(moment.index, lease));
   }
 
@@ -88,10 +92,10 @@ export class Leases {
     return true;
   }
 
-  /** Returns whether the lease exists, and was not granted to this application. */
-  isForeign(id: LogIndex, application: string): boolean {
+  /** Returns whether the lease exists, and was not granted to this sender. */
+  isForeign(id: LogIndex, { name, isOperator }: Sender): boolean {
     const lease = this.#leases.get(String(id));
-    return lease !== undefined && lease.owner !== application;
+    return lease !== undefined && (isOperator ? lease.operator : lease.owner) !== name;
   }
 
   /** Returns who holds the lease, or `undefined` if it has ended. */

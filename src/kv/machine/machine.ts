@@ -30,7 +30,7 @@ import {
   senderOf,
   STORE_NAME,
 } from "../protocol/commands.ts";
-import type { CommandType, KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
+import type { CommandType, KvCommand, KvResult, ResultOf, Sender } from "../protocol/commands.ts";
 import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
@@ -112,8 +112,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   #known = { time: 0, at: 0 };
   /** Number of things that have expired because of the current command. */
   #expired = 0;
-  /** The application that has sent the current command, if the command is about a lease. */
-  #sender: string | undefined;
+  /** The client that has sent the current command, if the command is about a lease. */
+  #sender: Sender | undefined;
 
   constructor(
     tables: Tables = memoryTables(),
@@ -316,16 +316,24 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     const command = decodeCommand(entry.payload, this.#format.version);
     if (command === undefined) return INVALID;
     this.#sender = senderOf(entry.payload);
-    if (this.#sender !== undefined && this.#isForeign(command, this.#sender)) return FOREIGN;
+    const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
+    if (lease === undefined) return this.#handle(command, entry);
+    if (this.#sender?.isOperator !== true) return FOREIGN;
+    return Promise.resolve(this.#handle(command, entry)).then((result) =>
+      result.status === "ok" ? { status: "ok", forcedLease: lease } : result,
+    );
+  }
+
+  #handle(command: KvCommand, entry: AppliedCommand): KvResult | Promise<KvResult> {
     const result = handle(this.#handlers, command.type, command, entry);
     if (isPromise(result)) return this.#assignAfter(result, entry);
     this.#jobs.assign(entry);
     return result;
   }
 
-  #isForeign(command: KvCommand, application: string): boolean {
+  #foreignLeaseIn(command: KvCommand, sender: Sender): LogIndex | undefined {
     const lease = "lease" in command ? command.lease : undefined;
-    return typeof lease === "number" && this.#leases.isForeign(lease, application);
+    return typeof lease === "number" && this.#leases.isForeign(lease, sender) ? lease : undefined;
   }
 
   async #assignAfter(result: PromiseLike<KvResult>, moment: Moment): Promise<KvResult> {

@@ -12,7 +12,7 @@
  * and text is UTF-8.
  *
  * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `machine/wall-time.ts`. Between the two, it can put the
- * application that has sent the command: `| kind | name length (16 bits) | name |`. See `../rights.ts`.
+ * application or operator that has sent the command: `| kind | name length (16 bits) | name |`. See `../rights.ts`.
  *
  * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
  * contains an invalid command anyway, every member returns the result `invalid-command`.
@@ -100,8 +100,14 @@ export type ResultOf<Type extends CommandType> = ResultIn<typeof commands, Type>
 /** The result of a command of an application that names the lease of another client. The client gets an error instead. */
 export const FOREIGN = Object.freeze({ status: "foreign" } as const);
 
+/** The result of an operator's command that has released something of another client. The leader logs it, and the client gets `OK`. */
+export interface Forced {
+  readonly status: "ok";
+  readonly forcedLease: number;
+}
+
 /** The result of any command. */
-export type KvResult = ResultOf<CommandType> | OperationResult | typeof FOREIGN;
+export type KvResult = ResultOf<CommandType> | OperationResult | typeof FOREIGN | Forced;
 
 /** The kinds of encoded commands. */
 const USUAL = 0;
@@ -114,7 +120,8 @@ const NUMBER_PUT = 6;
 const PACK = 7;
 const JOB_PACK = 8;
 const STAMP = 16;
-const SENDER = 17;
+const APPLICATION = 17;
+const OPERATOR = 18;
 
 const STAMP_BYTES = 9;
 const SENDER_HEAD_BYTES = 3;
@@ -228,23 +235,31 @@ export function stampOf(payload: Uint8Array): { readonly origin: number | undefi
   };
 }
 
-/** Puts the name of an application in front of an encoded command. */
-export function attributed(payload: Uint8Array, name: string): Uint8Array {
+/** The client that has sent a command about a lease. */
+export interface Sender {
+  readonly name: string;
+  readonly isOperator: boolean;
+}
+
+/** Puts the name of an application or an operator in front of an encoded command. */
+export function attributed(payload: Uint8Array, name: string, isOperator = false): Uint8Array {
   const length = Buffer.byteLength(name);
   const writer = new ByteWriter(SENDER_HEAD_BYTES + length + payload.length);
-  writer.byte(SENDER);
+  writer.byte(isOperator ? OPERATOR : APPLICATION);
   writer.uint16(length);
   writer.text(name, length);
   writer.bytesOf(payload);
   return writer.bytes;
 }
 
-/** Returns the name of the application in front of an encoded command, if there is one. Never throws. */
-export function senderOf(payload: Uint8Array): string | undefined {
+/** Returns the sender in front of an encoded command, if there is one. Never throws. */
+export function senderOf(payload: Uint8Array): Sender | undefined {
   const at = afterStamp(payload);
-  if (payload[at] !== SENDER) return undefined;
+  const end = afterSender(payload, at);
+  if (end === at) return undefined;
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
-  return bytes.toString("utf8", at + SENDER_HEAD_BYTES, afterSender(payload, at));
+  const name = bytes.toString("utf8", at + SENDER_HEAD_BYTES, end);
+  return { name, isOperator: payload[at] === OPERATOR };
 }
 
 /**
@@ -307,7 +322,8 @@ function afterStamp(payload: Uint8Array): number {
 }
 
 function afterSender(payload: Uint8Array, at: number): number {
-  return payload[at] === SENDER ? at + SENDER_HEAD_BYTES + readUint16(payload, at + 1) : at;
+  const hasSender = payload[at] === APPLICATION || payload[at] === OPERATOR;
+  return hasSender ? at + SENDER_HEAD_BYTES + readUint16(payload, at + 1) : at;
 }
 
 function kindOf(given: KvCommand): number {
