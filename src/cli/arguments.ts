@@ -50,7 +50,7 @@ export function connecting(command: Command): Command<[], ConnectionFlags> {
   const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
   return command
     .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
-    .addOption(secretFileOption("the secret of the cluster, or a token").env("QUORATE_SECRET_FILE"))
+    .addOption(secretFileOption("the secret of the cluster, or a token"))
     .addOption(
       new Option("--tls-cert <FILE>", "for TLS: certificate of this client, as PEM").env(
         "QUORATE_TLS_CERT",
@@ -68,7 +68,7 @@ export function asClient(command: Command, otherTimeout = ""): Command<[], Clien
 export function secretFileOption(content: string): Option<"--secret-file <FILE>"> {
   return new Option(
     "--secret-file <FILE>",
-    `file with ${content} (default: the value of QUORATE_SECRET)`,
+    `file with ${content} (default: the file in QUORATE_SECRET_FILE, or else the value of QUORATE_SECRET)`,
   );
 }
 
@@ -157,7 +157,7 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
   };
 }
 
-/** Reads the files of the credentials. Without any, the transport and the link use `QUORATE_SECRET`. */
+/** Reads the files of the credentials. Without any, the transport and the link use the environment. */
 export function credentialsFrom(flags: CredentialFlags): Credentials {
   return { secret: contentOf("secret-file", flags.secretFile), tls: tlsFrom(flags) };
 }

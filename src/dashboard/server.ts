@@ -15,6 +15,7 @@ import { systemClock } from "../index.ts";
 import { KvClient } from "../kv/index.ts";
 import { TcpClientLink } from "../transport/tcp.ts";
 import type { Credentials } from "../transport/tcp.ts";
+import { withEnvironment } from "../util/environment.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../util/ports.ts";
 import { hasForeignOrigin, hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { Collector } from "./collector.ts";
@@ -79,6 +80,8 @@ export class Dashboard {
 
   /** Starts the server. Rejects with `RAFT_ADDRESS_IN_USE` if the port is taken. */
   static async start(options: DashboardOptions): Promise<Dashboard> {
+    // Links are also created later, when a file with the secret may be missing or half written.
+    const credentials = withEnvironment(options.credentials ?? {});
     const server = createServer();
     server.listen({ port: options.port, host: "127.0.0.1", backlog: BACKLOG });
     try {
@@ -87,7 +90,7 @@ export class Dashboard {
       const text = `the page cannot use port ${options.port}: ${messageOf(cause)}`;
       throw new RaftError("RAFT_ADDRESS_IN_USE", text, { cause });
     }
-    return new Dashboard(server, options);
+    return new Dashboard(server, { ...options, credentials });
   }
 
   private constructor(server: Server, options: DashboardOptions) {

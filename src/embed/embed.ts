@@ -133,7 +133,7 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
 
 /**
  * Returns a client of the members at one address `host:port`, at several addresses, or with more options. It connects with the first call.
- * Without the options `secret` and `tls`, it uses the secret or the token in `QUORATE_SECRET`. Throws `RAFT_INVALID_OPTION`.
+ * Without the options `secret` and `tls`, it uses the secret or the token in `QUORATE_SECRET_FILE` or `QUORATE_SECRET`. Throws `RAFT_INVALID_OPTION`.
  */
 export function connect(options: string | readonly string[] | ConnectOptions): Connected {
   const isShort = !isObject(options) || Array.isArray(options);

@@ -8,7 +8,8 @@ import type { ConnectionOptions, SecureContext, TlsOptions as ServerOptions } fr
 import { throwIfInvalid, anything, checkOptions } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { formatAddress } from "../util/address.ts";
-import { RaftError } from "../errors.ts";
+import { secretInEnvironment } from "../util/environment.ts";
+import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { Caller, PeerRefusal } from "../interfaces/transport.ts";
 import { parseIdentity, secretsIn, TOKEN_PREFIX } from "./secret.ts";
 import type { Secret } from "./secret.ts";
@@ -27,7 +28,7 @@ export interface Credentials {
   /**
    * The secret of the cluster from `quorate secret`, with at least 32 characters. A client that has it is an operator, so applications get
    * a token from `quorate token NAME` instead. During a change, pass two, the new one first: in a list, or separated by a comma or a line
-   * break. Default without `tls`: the environment variable `QUORATE_SECRET`.
+   * break. Default without `tls`: the content of the file in the environment variable `QUORATE_SECRET_FILE`, or else `QUORATE_SECRET`.
    */
   readonly secret?: string | readonly string[] | undefined;
   /** A certificate instead of a secret. The other side needs one of the same authority. */
@@ -106,9 +107,14 @@ export class Security {
   /** Throws `RAFT_INVALID_OPTION`. The caller has checked the rules. */
   constructor({ secret, tls, revoked }: MemberCredentials, side: "member" | "client") {
     this.#side = side;
-    // An empty variable counts as absent, because templates of deployments produce those.
-    const fallback = tls === undefined ? process.env["QUORATE_SECRET"] || undefined : undefined;
-    this.#loaded = load({ secret: secret === undefined ? fallback : secret, tls, revoked }, side);
+    const found = secretInEnvironment({ secret, tls });
+    try {
+      this.#loaded = load({ secret: found?.secret ?? secret, tls, revoked }, side);
+    } catch (error) {
+      if (found === undefined) throw error;
+      // The user has passed no secret, and may not know that the variable is set.
+      throw rejection("RAFT_INVALID_OPTION", `${found.variable}: ${messageOf(error)}`);
+    }
   }
 
   /** The current credentials, as plain data. */

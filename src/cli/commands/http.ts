@@ -8,6 +8,7 @@ import type { HttpServer, HttpServerOptions } from "../../http/index.ts";
 import { KvClient } from "../../kv/index.ts";
 import { createToken, TcpClientLink } from "../../transport/tcp.ts";
 import { lineLogger } from "../../util/line-logger.ts";
+import { withEnvironment } from "../../util/environment.ts";
 import { clientSettings, connecting, DURATION, integerOption } from "../arguments.ts";
 import { contentOf, credentialsFrom, itemsOf, textOption } from "../arguments.ts";
 import type { ClientSettings } from "../arguments.ts";
@@ -115,7 +116,7 @@ function reload(side: string, load: () => void): void {
 
 /** Replaces a secret by the token of an application. All servers use the same name, because a lease belongs to a name. */
 function asApplication(credentials: ClientSettings["credentials"]): ClientSettings["credentials"] {
-  const { secret = process.env["QUORATE_SECRET"], tls } = credentials;
+  const { secret, tls } = withEnvironment(credentials);
   const all = tls === undefined ? String(secret ?? "").match(/[^\s,]+/g) : null;
   if (all === null) return credentials;
   return {

@@ -16,6 +16,7 @@ import type {
 } from "../../index.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
 import type { MemberCredentials, TcpTransportOptions } from "../../transport/tcp.ts";
+import { withEnvironment } from "../../util/environment.ts";
 import { callLibc, returnFreedMemory } from "../../util/libc.ts";
 import { lineLogger } from "../../util/line-logger.ts";
 import {
@@ -113,7 +114,7 @@ async function runProcess(settings: NodeSettings): Promise<void> {
 /** A member must survive a file that is missing or half written. */
 function reload({ member, readCredentials }: NodeSettings, transport: TcpTransport): void {
   try {
-    transport.setCredentials(readCredentials());
+    transport.setCredentials(withEnvironment(readCredentials()));
   } catch (error) {
     const logger = lineLogger(member.id, (line) => void process.stderr.write(line));
     logger.error(`keeps its former credentials: ${messageOf(error)}`);

@@ -3,6 +3,7 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { createSecret, createToken } from "../../transport/tcp.ts";
+import { withEnvironment } from "../../util/environment.ts";
 import { contentOf, secretFileOption } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { print } from "../terminal.ts";
@@ -31,9 +32,9 @@ secret cannot be derived from it. It works until the members drop its secret, or
         .choices(["application", "operator"] as const)
         .default("application" as const),
     )
-    .addOption(secretFileOption("the secret of the cluster").env("QUORATE_SECRET_FILE"))
+    .addOption(secretFileOption("the secret of the cluster"))
     .action((name, { role, secretFile }) => {
-      const given = contentOf("secret-file", secretFile) ?? process.env["QUORATE_SECRET"];
+      const { secret: given } = withEnvironment({ secret: contentOf("secret-file", secretFile) });
       if (given === undefined)
         throw new UsageError("the secret is missing: set QUORATE_SECRET or --secret-file");
       print(createToken(given, name, role));

@@ -1,0 +1,35 @@
+/** Finds the secret or the token of a process that was given no credentials. */
+
+import { readFileSync } from "node:fs";
+import { rejection } from "../errors.ts";
+
+interface Given {
+  readonly secret?: unknown;
+  readonly tls?: unknown;
+}
+
+/**
+ * Returns the content of the file in `QUORATE_SECRET_FILE`, or else `QUORATE_SECRET`, unless there is a secret or a certificate in `given`.
+ * An empty variable counts as absent, because templates of deployments produce those. Throws `RAFT_INVALID_OPTION`.
+ */
+export function secretInEnvironment(
+  given: Given,
+): { readonly variable: string; readonly secret: string } | undefined {
+  if (given.secret !== undefined || given.tls !== undefined) return undefined;
+  const { QUORATE_SECRET_FILE: path, QUORATE_SECRET: secret } = process.env;
+  if (!path) return secret ? { variable: "QUORATE_SECRET", secret } : undefined;
+  try {
+    return { variable: "QUORATE_SECRET_FILE", secret: readFileSync(path, "utf8") };
+  } catch (error) {
+    // The error does not contain the path, because a user may pass the secret itself by mistake.
+    const { code } = error as NodeJS.ErrnoException;
+    const text = `QUORATE_SECRET_FILE must be the path of a file that can be read, got ${code}`;
+    throw rejection("RAFT_INVALID_OPTION", text);
+  }
+}
+
+/** Adds the secret of `secretInEnvironment` to the credentials, if there is one. */
+export function withEnvironment<Credentials extends Given>(given: Credentials): Credentials {
+  const found = secretInEnvironment(given);
+  return found === undefined ? given : { ...given, secret: found.secret };
+}
