@@ -159,36 +159,41 @@ function send(to: Front, lease: string, name: string, body: string | Uint8Array)
   return to.send("POST", `/v1/${name}`, own);
 }
 
-test("arbitrary JSON and bytes get no 500 at any route, and a request that gets 400 leaves no entry in the log (http rule 4)", async () => {
-  const { front } = await start();
-  const hurry = setInterval(() => front.timers().forEach((fire) => fire()), 10);
-  onTestFinished(() => clearInterval(hurry));
-  const invalid: [name: string, body: string | Uint8Array][] = [];
+test.for([1, 2, 3])(
+  "arbitrary JSON and bytes get no 500 at any route, and a request that gets 400 leaves no entry in the log: part %i of 3 (http rule 4)",
+  async (part) => {
+    const { front } = await start();
+    const hurry = setInterval(() => front.timers().forEach((fire) => fire()), 10);
+    onTestFinished(() => clearInterval(hurry));
+    const invalid: [name: string, body: string | Uint8Array][] = [];
 
-  for (const [name, { request }] of Object.entries(ROUTES)) {
-    const lease = await front.grant();
-    const json = near(request.schema).map((body) => JSON.stringify(body));
-    const bodies = fc.oneof(
-      { weight: 8, arbitrary: json },
-      { weight: 1, arbitrary: fc.uint8Array() },
-    );
-    const property = fc.asyncProperty(bodies, async (body) => {
-      const answer = await send(front, lease, name, body);
-      expect(answer.status, JSON.stringify([name, answer.body])).not.toBeOneOf([500, 504]);
-      if (answer.status === 400) invalid.push([name, body]);
-    });
-    await fc.assert(property, { numRuns: 60 });
-  }
-
-  // Keys expire in the first cluster, so its log grows by itself.
-  const idle = await start();
-  const lease = await idle.front.grant(3_600_000);
-  const entries = await idle.members.entriesOf(async () => {
-    for (const [name, body] of invalid)
-      expect((await send(idle.front, lease, name, body)).status, `${name} ${String(body)}`).toBe(
-        400,
+    for (const [name, { request }] of Object.entries(ROUTES).filter(
+      (_, at) => at % 3 === part - 1,
+    )) {
+      const lease = await front.grant();
+      const json = near(request.schema).map((body) => JSON.stringify(body));
+      const bodies = fc.oneof(
+        { weight: 8, arbitrary: json },
+        { weight: 1, arbitrary: fc.uint8Array() },
       );
-  });
-  expect(invalid.length).toBeGreaterThan(100);
-  expect(entries).toBe(0);
-});
+      const property = fc.asyncProperty(bodies, async (body) => {
+        const answer = await send(front, lease, name, body);
+        expect(answer.status, JSON.stringify([name, answer.body])).not.toBeOneOf([500, 504]);
+        if (answer.status === 400) invalid.push([name, body]);
+      });
+      await fc.assert(property, { numRuns: 60 });
+    }
+
+    // Keys expire in the first cluster, so its log grows by itself.
+    const idle = await start();
+    const lease = await idle.front.grant(3_600_000);
+    const entries = await idle.members.entriesOf(async () => {
+      for (const [name, body] of invalid)
+        expect((await send(idle.front, lease, name, body)).status, `${name} ${String(body)}`).toBe(
+          400,
+        );
+    });
+    expect(invalid.length).toBeGreaterThan(30);
+    expect(entries).toBe(0);
+  },
+);
