@@ -123,11 +123,11 @@ function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: un
       "RAFT_HANDSHAKE_REFUSED",
       `${text}: it does not accept this secret or token`,
     );
-  // A server without TLS closes the connection when it receives a TLS handshake.
+  // A server without TLS closes the connection when it receives a TLS handshake. So does one that is killed.
   const hints = {
     plain: "",
-    secret: ": does it have a secret?",
-    certificate: ": does it speak TLS?",
+    secret: ": has it stopped, or does it have no secret?",
+    certificate: ": has it stopped, or does it not speak TLS?",
   };
   const hint = code === "ECONNRESET" ? hints[kind] : "";
   return new RaftError("RAFT_CONNECTION_LOST", `${text}: ${messageOf(cause)}${hint}`, { cause });

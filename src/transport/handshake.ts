@@ -221,7 +221,7 @@ async function welcomeAt(socket: FrameSocket, address: string): Promise<Introduc
 
 /**
  * Returns the answer to our first frame. If the connection ends instead, the error suggests a cause: a side that requires
- * TLS, or another certificate, closes the connection without an answer.
+ * TLS, or another certificate, closes the connection without an answer. So does one that is killed, and the two cannot be told apart.
  */
 async function answerTo(socket: FrameSocket): Promise<Answer> {
   try {
@@ -231,9 +231,9 @@ async function answerTo(socket: FrameSocket): Promise<Answer> {
   } catch (error) {
     if (!isRaftError(error, "RAFT_CONNECTION_LOST")) throw error;
     const hint = socket.isEncrypted
-      ? "does it accept this certificate"
+      ? "does it refuse this certificate"
       : "does it want a secret or a certificate";
-    const text = `${error.message} before it answered: ${hint}?`;
+    const text = `${error.message} before it answered: has it stopped, or ${hint}?`;
     throw new RaftError("RAFT_CONNECTION_LOST", text, { cause: error });
   }
 }

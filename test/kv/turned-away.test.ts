@@ -1,5 +1,6 @@
 /** Tests the errors of a client that connects over TCP to a node or another program that does not serve it. */
 
+import { once } from "node:events";
 import { createServer } from "node:http";
 import { createServer as createSocketServer } from "node:net";
 import type { AddressInfo, Server } from "node:net";
@@ -103,11 +104,28 @@ describe("reasons that a timeout error names", () => {
     expect(error.message).toMatch(/does it want a secret or a certificate\?$/);
   });
 
+  test.each([{}, { tls: certificate("client") }])(
+    "the error first suspects that a node has stopped if it resets the connection (%#)",
+    async (credentials) => {
+      // The kernel does this with the connections that a killed process has not accepted yet.
+      const server = createSocketServer((socket) =>
+        socket.once("data", () => socket.resetAndDestroy()),
+      );
+      onTestFinished(() => void server.close());
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+      const link = new TcpClientLink(credentials);
+      onTestFinished(() => link.close());
+      const handler = { onFrame: () => undefined, onClose: () => undefined };
+      await expect(link.connect(address, handler)).rejects.toThrow(": has it stopped, or does it");
+    },
+  );
+
   test("the timeout error says that the node may not support TLS", async () => {
     const node = await TestNode.start("n1");
     const error = await failedWrite(node.address, { tls: certificate("client"), timeoutMs: 300 });
     expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
-    expect(error.message).toMatch(/does it speak TLS\?$/);
+    expect(error.message).toMatch(/does it not speak TLS\?$/);
   });
 });
 

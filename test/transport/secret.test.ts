@@ -97,7 +97,7 @@ describe("a secret", () => {
   test("a client with a secret refuses a member without one", async () => {
     const n1 = await TestNode.start("n1");
 
-    await expect(visit(n1.address, { secret })).rejects.toThrow("does it have a secret?");
+    await expect(visit(n1.address, { secret })).rejects.toThrow("does it have no secret?");
   });
 
   test("a server with a certificate instead of the secret receives nothing, even if Node is told to trust everyone", async () => {

@@ -85,11 +85,11 @@ test("a member with TLS and a member without it cannot connect, and both log the
     n2.logger.warnings.until((text) => text.includes("n1")),
   ]);
   expect(plainClient).toMatch(
-    /(closed by the other side|lost: .*) before it answered: does it want a secret or a certificate\?$/,
+    /(closed by the other side|lost: .*) before it answered: has it stopped, or does it want a secret or a certificate\?$/,
   );
   expect(encryptedServer).toMatch(/TLS failed: wrong version number$/);
   expect(plainServer).toContain("the other side uses TLS, but this side does not");
-  expect(encryptedClient).toMatch(/: does it speak TLS\?$/);
+  expect(encryptedClient).toMatch(/or does it not speak TLS\?$/);
   expect([...n1.admissions.items, ...n2.admissions.items]).toEqual([]);
 
   const socket = connect({ host: "127.0.0.1", port: n2.port });
@@ -107,7 +107,9 @@ test("both sides log that a certificate was not accepted", async () => {
     n2.logger.warnings.until(),
   ]);
   expect(refusing).toMatch(/TLS failed: the certificate was not accepted: [A-Z_]+$/);
-  expect(refused).toMatch(/before it answered: does it accept this certificate\?$/);
+  expect(refused).toMatch(
+    /before it answered: has it stopped, or does it refuse this certificate\?$/,
+  );
 });
 
 test("a connection without a client certificate is closed", async () => {
