@@ -139,7 +139,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
       try {
         this.#apply(await this.#reader.next(this.#position, true, { signal }));
       } catch {
-        // All members have refused this client, which an operator can correct.
+        // All members have refused this client, which an operator can correct, or the keys change too fast to be loaded now.
         await pause(this.#calls.settings.clock, RETRY_MS, signal);
       }
     }

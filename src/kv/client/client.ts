@@ -342,8 +342,8 @@ export class KvClient implements AsyncDisposable {
    * between, it delivers the state again. So it does if the cluster was replaced or rolled back.
    *
    * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION`, and the same
-   * errors as a read if all members refuse the client or none has ever answered. If a client has more than 1,000 watches and caches,
-   * changes can be 10 seconds late.
+   * errors as a read if all members refuse the client or none has ever answered. It throws `RAFT_OVERLOADED` if the store keeps changing
+   * faster than the client can read the state. If a client has more than 1,000 watches and caches, changes can be 10 seconds late.
    */
   watch(options: WatchOptions): AsyncIterableIterator<KvEvent> {
     return watch(this.#calls, options);

@@ -14,6 +14,7 @@ import {
   throwIfInvalid,
 } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
+import { Scope } from "../../util/scope.ts";
 import { changesFrom, prefixRule, sizeOfChange } from "../protocol/changes.ts";
 import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
 import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
@@ -81,6 +82,9 @@ async function* eventsOf(
 /** Keys per page. A page with large values has fewer. */
 const PAGE_KEYS = 1000;
 
+/** Pauses in milliseconds before a state is read again because changes were lost meanwhile. They let a burst of writes pass. */
+const PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3200, 6400];
+
 /** The state of some keys, or their changes since the last event. */
 export interface KvEvent<Value = KvValue> {
   readonly type: "state" | "changes";
@@ -117,7 +121,7 @@ interface Page {
  * Reads keys and their changes from the cluster, for watches and caches.
  *
  * A large state is read in pages, each at a log index of its own. After each page, all changes since the last one are applied to what
- * was read so far. So the result is the state at one log index, and the member never forgets the changes in the meantime, however long
+ * was read so far. So the result is the state at one log index, and the member only has to keep the changes between two pages, however long
  * the reading takes.
  */
 export class ChangeReader {
@@ -133,12 +137,23 @@ export class ChangeReader {
     this.#base = base;
   }
 
-  /** Returns the state. `options` apply to each request. Rejects with `RAFT_TOO_LARGE` as soon as it has read more than `maxBytes` of it. */
+  /**
+   * Returns the state. `options` apply to each request. Rejects with `RAFT_TOO_LARGE` as soon as it has read more than `maxBytes` of it, and
+   * with `RAFT_OVERLOADED` if it cannot keep up with the changes.
+   */
   async state(options: CallOptions, maxBytes: number = Infinity): Promise<Step> {
-    for (;;) {
-      const step = await this.#tryState(options, maxBytes);
-      if (step !== undefined) return loopOf(this.#calls.settings.clock).admit(step);
+    const { closing, settings } = this.#calls;
+    let step = await this.#tryState(options, maxBytes);
+    for (const delayMs of PAUSES_MS) {
+      if (step !== undefined) break;
+      const rest = new Scope(settings.clock, closing, options.signal);
+      await rest.sleep(delayMs);
+      rest.dispose();
+      step = await this.#tryState(options, maxBytes);
     }
+    if (step !== undefined) return loopOf(settings.clock).admit(step);
+    const text = `the store changes faster than this client reads the keys of a watch or a cache, in ${PAUSES_MS.length + 1} attempts`;
+    throw rejection("RAFT_OVERLOADED", `${text}: use a longer prefix, or raise watchHistoryBytes`);
   }
 
   /**

@@ -9,7 +9,7 @@ import type { KvValue } from "../../../src/kv/protocol/values.ts";
 import type { KvEvent } from "../../../src/kv/client/watch.ts";
 import { compareText } from "../../../src/codec/text.ts";
 import { seededRandom } from "../../support/random.ts";
-import { outcome, setUp } from "../support/client.ts";
+import { failure, outcome, setUp } from "../support/client.ts";
 import type { FakeCluster } from "../support/fake-cluster.ts";
 
 type Content = Map<string, KvValue>;
@@ -17,8 +17,12 @@ type Content = Map<string, KvValue>;
 /** Number of keys. A page has at most 1,000. */
 const KEYS = 4500;
 
+const LARGE = "x".repeat(400_000);
+
 /** Sets and deletes random keys, also while a client reads. Remembers each operation by its log index. */
 class Writer {
+  /** Number of further queries after which more than 1 MiB is written to another key. */
+  bursts = 0;
   readonly #cluster: FakeCluster;
   readonly #random: () => number;
   readonly #history: [index: number, operation: KvOperation][] = [];
@@ -37,6 +41,7 @@ class Writer {
         query: (query, index) => {
           const answer = stateMachine.query(query, index);
           this.write(20);
+          if (this.bursts > 0) this.#burst();
           return answer;
         },
       },
@@ -63,6 +68,11 @@ class Writer {
       else content.delete(operation.key);
     }
     return content;
+  }
+
+  #burst(): void {
+    this.bursts -= 1;
+    for (let n = 0; n < 3; n += 1) this.#apply({ type: "put", key: "other", value: LARGE });
   }
 
   #apply(operation: KvOperation): void {
@@ -96,3 +106,40 @@ test.each([1, 2, 3])(
     await client.close();
   },
 );
+
+/** Returns a store that forgets the changes between any two of the next 100 queries. */
+function forgetful() {
+  const setup = setUp({}, { watchHistoryBytes: 2 ** 20 });
+  const writer = new Writer(setup.cluster, 1);
+  writer.fill();
+  writer.bursts = 100;
+  return { ...setup, writer };
+}
+
+test("store rule 104: a cache and a watch reject if the changes between two pages are forgotten each time", async () => {
+  const { clock, client } = forgetful();
+
+  const calls = [client.cache({ prefix: "k/" }), client.watch({ prefix: "k/" }).next()];
+
+  for (const error of await Promise.all(calls.map((call) => failure(clock, call)))) {
+    expect(error.code).toBe("RAFT_OVERLOADED");
+    expect(error.message).toContain("watchHistoryBytes");
+  }
+  await client.close();
+});
+
+test("store rule 104: a watch delivers the state after a burst of writes has ended", async () => {
+  const { clock, client, writer } = forgetful();
+  const loading = client.watch({ prefix: "k/" }).next();
+  await clock.advance(2000);
+
+  expect(writer.bursts).toBeGreaterThan(50);
+  writer.bursts = 0;
+
+  const { index, changes } = (await outcome(clock, loading)).value as KvEvent;
+  const expected = sorted(writer.contentAt(index)) as [string, KvValue][];
+  expect(changes.map(({ key, value }) => [key, value])).toEqual(
+    expected.filter(([key]) => key !== "other"),
+  );
+  await client.close();
+});
