@@ -577,7 +577,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   async #dial(): Promise<void> {
     const { link, attemptTimeoutMs } = this.#settings;
-    const connection = new ClientConnection<RequestOwner>(this, this.#clock, attemptTimeoutMs);
+    const answerMs = this.#endpoints.answerMs(attemptTimeoutMs);
+    const connection = new ClientConnection<RequestOwner>(this, this.#clock, answerMs);
     const route = this.#endpoints.onAttempt(attemptTimeoutMs, this.#moves);
     this.#check = new TimelineCheck(this.#cluster);
     this.#isProbing = false;

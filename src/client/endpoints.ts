@@ -39,6 +39,9 @@ const MIN_AVOIDED_MS = 500;
 const BRIEF_PART = 1 / 4;
 const MAX_BRIEF_MOVES = 10;
 
+/** Maximum factor by which the time limit for answers grows. */
+const MAX_SLOWNESS = 8;
+
 /** Maximum number of remembered failures, in addition to one for each configured address. */
 const MAX_HINT_FAILURES = 3 * MAX_ADDRESSES;
 
@@ -70,6 +73,8 @@ export class Endpoints {
   #reached: string | undefined;
   /** The address that the client has last connected to, until it has answered or failed. */
   #attempt: { readonly address: string; readonly startedAt: number } | undefined;
+  /** Number of connections that the client has left for lack of an answer since a request was last executed. */
+  #timeouts = 0;
   /** Failures by address, in ascending order of time. */
   readonly #failures = new Map<string, Failure>();
 
@@ -102,6 +107,14 @@ export class Endpoints {
     return { address, leader: this.#relayTo, firstStepMs, stepMs };
   }
 
+  /**
+   * Returns the time limit for the answers on the next connection. One timeout usually means that a member has died. More mean that the
+   * cluster may be slow, and attempts with the same limit would never succeed.
+   */
+  answerMs(attemptTimeoutMs: number): number {
+    return attemptTimeoutMs * Math.min(MAX_SLOWNESS, 2 ** Math.max(0, this.#timeouts - 1));
+  }
+
   /** Records that the client has found a member at this address. */
   onReached(address: string): void {
     this.#reached = address;
@@ -128,6 +141,7 @@ export class Endpoints {
   /** Records that the node has executed a request. */
   onDone(): void {
     this.#cluster.isUsed = true;
+    this.#timeouts = 0;
     if (this.#tried.size > 0) this.#tried.clear();
   }
 
@@ -139,6 +153,7 @@ export class Endpoints {
     // A closed client does not try again.
     if (retryChannel.hasSubscribers && error.code !== "RAFT_STOPPED")
       retryChannel.publish({ code: error.code });
+    if (error.code === "RAFT_TIMEOUT") this.#timeouts += 1;
     if (this.#attempt === undefined) return;
     const { address, startedAt } = this.#attempt;
     const now = this.#clock.now();

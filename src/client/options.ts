@@ -53,7 +53,8 @@ export interface ClientOptions {
    * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
    * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
    * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. After a move
-   * to another node, each step of opening the connection has twice the time. Default 1000, by when members with the default
+   * to another node, each step of opening the connection has twice the time. From the second timeout in a row, each new connection gets
+   * twice as long for its answers as the last one, up to eight times this time. Default 1000, by when members with the default
    * election timeout have replaced a silent leader.
    */
   readonly attemptTimeoutMs?: number | undefined;

@@ -4,7 +4,24 @@ import { expect, test } from "vitest";
 import type { ClientLink } from "../../src/interfaces/transport.ts";
 import { World } from "./support/world.ts";
 
-test("a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered", async () => {
+/** Returns a link that counts its connections and frames. It drops frames after the first 1,000, so that a loop without a pause ends. */
+function countingLink({ cluster }: World, name: string) {
+  const inner = cluster.network.clientLink(name);
+  const counts = { connections: 0, frames: 0 };
+  const link: ClientLink = {
+    async connect(...parts) {
+      const connection = await inner.connect(...parts);
+      const send = connection.send.bind(connection);
+      counts.connections += 1;
+      connection.send = (frame) => (++counts.frames > 1000 ? undefined : send(frame));
+      return connection;
+    },
+    close: () => inner.close(),
+  };
+  return { link, counts };
+}
+
+test("store rule 96: a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -38,7 +55,7 @@ test("a write succeeds within 100 ms of each kill of the leader, while clients w
   await world.stop();
 });
 
-test("a write succeeds within 1.2 s after the machine of the leader has died silently", async () => {
+test("store rule 99: a write succeeds within 1.2 s after the machine of the leader has died silently", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -66,7 +83,7 @@ test("a write succeeds within 1.2 s after the machine of the leader has died sil
   await world.stop();
 });
 
-test("the pings of many waiting clients cause few rounds of heartbeats", async () => {
+test("store rule 102: the pings of many waiting clients cause few rounds of heartbeats", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   const leader = await world.cluster.leader();
@@ -98,5 +115,75 @@ test("a watch that continues after an index of another client waits until its me
 
   const { value } = await cluster.clock.settle(events.next());
   expect(value).toMatchObject({ type: "changes", changes: [{ value: 2 }] });
+  await world.stop();
+});
+
+test("store rule 103: a worker asks with pauses while a new leader cannot send jobs yet", async () => {
+  let isSlow: (() => boolean) | undefined;
+  const world = await World.start({ diskMs: () => (isSlow?.() === true ? 2000 : 0) });
+  const { cluster } = world;
+  const { clock } = cluster;
+  const { id } = await cluster.leader();
+  const { link, counts } = countingLink(world, "client 0");
+  const worker = world.client(id, { link });
+  const handled: unknown[] = [];
+  void worker.queue("q").work(({ data }) => void handled.push(data));
+  await clock.advance(1500);
+  world.kill(worker);
+  await clock.settle(world.client(id).queue("q").enqueue("job"));
+  await clock.advance(100);
+
+  // The first entry of the next leader takes two seconds.
+  await cluster.kill(id);
+  isSlow = () => cluster.running.some(({ node }) => node.status().role === "leader");
+  cluster.network.healAll();
+  await clock.advance(1900);
+
+  expect(handled).toEqual([]);
+  expect(counts.frames).toBeLessThan(120);
+  isSlow = undefined;
+  await clock.advance(3000);
+  expect(handled).toEqual(["job"]);
+  await world.stop();
+});
+
+test.each([
+  ["disks need 3 s", { diskMs: 3000, lineMs: 0 }],
+  ["members are 200 ms apart", { diskMs: 100, lineMs: 200 }],
+])("store rule 100: a client keeps its connection if %s", async (_, slow) => {
+  let delays = { diskMs: 0, lineMs: 0 };
+  const timing = { electionTimeoutMs: 10_000, heartbeatIntervalMs: 1000 };
+  const world = await World.start({
+    diskMs: () => delays.diskMs,
+    policy: () => [delays.lineMs],
+    timing,
+  });
+  const { clock } = world.cluster;
+  const { link, counts } = countingLink(world, "writer");
+  const client = world.client((await world.cluster.leader()).id, { link });
+  await clock.settle(client.cache({ prefix: "k" }));
+
+  delays = slow;
+  for (const value of [1, 2, 3]) await clock.settle(client.put("k", value));
+  await clock.advance(5000);
+
+  expect(counts.connections).toBe(1);
+  await world.stop();
+});
+
+test("store rule 101: a client with default settings works with members that need 1.4 s for a round trip", async () => {
+  let lineMs = 0;
+  const timing = { electionTimeoutMs: 10_000, heartbeatIntervalMs: 1000 };
+  const world = await World.start({ policy: () => [lineMs], timing });
+  const { clock } = world.cluster;
+  const { link, counts } = countingLink(world, "writer");
+  const client = world.client((await world.cluster.leader()).id, { link });
+
+  lineMs = 700;
+  await clock.settle(client.put("k", 0));
+  const { connections } = counts;
+  for (const value of [1, 2, 3]) await clock.settle(client.put("k", value));
+
+  expect(counts.connections).toBe(connections);
   await world.stop();
 });

@@ -17,12 +17,17 @@ export class World {
   }
 
   static async start(
-    options: Pick<ClusterOptions, "storage" | "diskMs"> = {},
+    options: Pick<ClusterOptions, "storage" | "diskMs" | "policy"> & {
+      readonly timing?: Pick<JournalOptions, "electionTimeoutMs" | "heartbeatIntervalMs">;
+    } = {},
     store: (id: string) => KvStoreOptions = () => ({}),
   ): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
       ...options,
-      node: (id) => kvStore({ ...store(id), clock: cluster.clock }) as unknown as JournalOptions,
+      node: (id) => ({
+        ...(kvStore({ ...store(id), clock: cluster.clock }) as unknown as JournalOptions),
+        ...options.timing,
+      }),
     });
     for (const id of cluster.ids) await cluster.boot(id);
     await cluster.leader();

@@ -36,6 +36,9 @@ export interface WorkerSettings {
 /** Time in milliseconds until a worker asks for jobs again after an error. */
 const RETRY_MS = 1000;
 
+/** Minimum time in milliseconds between two queries if the first one brings no news, as at a leader that has not applied its first entry. */
+const NO_NEWS_MS = 20;
+
 /** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
 const ANSWER_MS = 2000;
 
@@ -221,6 +224,7 @@ class Registration {
     while (!signal.aborted && this.#lease.mayHold()) {
       try {
         const query = { type: "worker", ...this.#id, after: last, aborts } as const;
+        const askedAt = this.#clock.now();
         const { answer } = await calls.wait(query, options, calls.timeline);
         if (answer.jobs === undefined)
           return this.#lost.end(
@@ -233,6 +237,9 @@ class Registration {
           last = job.claim;
           void this.#start(job);
         }
+        const restMs = askedAt + NO_NEWS_MS - this.#clock.now();
+        if (last === query.after && aborts === query.aborts && restMs > 0)
+          await pause(this.#clock, restMs, signal);
       } catch {
         await pause(this.#clock, RETRY_MS, signal);
       }
