@@ -57,6 +57,7 @@ export const ERROR_CODES = [
   "RAFT_JOB_FAILED",
   "RAFT_UNKNOWN_JOB",
   "RAFT_NO_RESULT",
+  "RAFT_NOT_PREPARED",
   "RAFT_INTERNAL",
 ] as const;
 

@@ -51,6 +51,11 @@ export class Calls {
     return this.#cluster.timeline;
   }
 
+  /** The cluster that has answered last. */
+  get cluster(): Readonly<Pick<KnownCluster, "uid" | "fingerprintAt">> {
+    return this.#cluster;
+  }
+
   /** Whether any member has ever answered. If not, the addresses may be wrong. */
   get hasAnswered(): boolean {
     return this.#cluster.hasAnswered;

@@ -538,11 +538,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         const { rollback, timeline } = this.#cluster;
         if (rollback !== undefined) this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
         else if (!request.isFor(timeline))
-          this.#fail(
-            operation,
-            "RAFT_LOST",
-            "the cluster of the lease was replaced or rolled back",
-          );
+          this.#fail(operation, "RAFT_LOST", "the cluster was replaced or rolled back");
         else if (!this.#check.isOpen) return this.#bodyOfWrite(operation, request);
         return undefined;
       }

@@ -49,18 +49,30 @@ export class KnownCluster {
   /** Explains that this cluster has lost something that the client has seen. Otherwise `undefined`. */
   rollback: string | undefined;
   #index: LogIndex = 0;
-  #mark: Mark | undefined;
+  #marks: readonly Mark[] = [];
   #timelines = 0;
 
   get seen(): Seen {
-    return { uid: this.uid, timeline: this.timeline, index: this.#index, mark: this.#mark };
+    return { uid: this.uid, timeline: this.timeline, index: this.#index, mark: this.#marks.at(-1) };
+  }
+
+  /**
+   * Returns a number that tells the command at a log index from the entry that a cluster has there after a rollback. The client must have seen
+   * the index, or a later command than the rollback. Returns `undefined` if the members have forgotten the mark.
+   */
+  fingerprintAt(index: LogIndex): number | undefined {
+    const at = this.#marks.findLastIndex((mark) => mark.index <= index);
+    const [mark, next] = [this.#marks[at], this.#marks[at + 1]];
+    if (mark === undefined) return undefined;
+    // The entry before the first command of a term is the no-op entry of its leader.
+    return mark.index < index && next?.index === index + 1 ? 0 : mark.hash;
   }
 
   /** Notes how far a node has got in a timeline. */
-  see(timeline: string, index: LogIndex, mark: Mark | undefined): void {
+  see(timeline: string, index: LogIndex, marks: readonly Mark[]): void {
     if (timeline !== this.timeline || index <= this.#index) return;
     this.#index = index;
-    this.#mark = mark;
+    this.#marks = marks;
   }
 
   /** Notes that the log of the cluster is, or may be, another one than the client has seen. */
@@ -108,7 +120,7 @@ export class KnownCluster {
   #begin(timeline: string): void {
     this.timeline = timeline;
     this.#index = 0;
-    this.#mark = undefined;
+    this.#marks = [];
   }
 }
 
@@ -129,7 +141,7 @@ export class TimelineCheck {
   #timeline: string | undefined;
   #uid = "";
   #index: LogIndex = 0;
-  #lastMark: Mark | undefined;
+  #marks: readonly Mark[] = [];
   /** The last mark of the member at or before the expected index. */
   #comparedMark: Mark | undefined | "forgotten";
 
@@ -152,7 +164,7 @@ export class TimelineCheck {
     const expected = (this.#expected ??= this.#cluster.seen);
     const unknown = marks.length >= MAX_MARKS ? "forgotten" : this.#comparedMark;
     this.#comparedMark = marks.findLast((mark) => mark.index <= expected.index) ?? unknown;
-    this.#lastMark = marks.at(-1) ?? this.#lastMark;
+    if (marks.length > 0) this.#marks = [...this.#marks, ...marks].slice(-MAX_MARKS);
     this.#index = index;
     this.#judge(false);
   }
@@ -173,7 +185,7 @@ export class TimelineCheck {
       this.#timeline = this.#cluster.timeline;
     }
     if (this.#uid === this.#cluster.uid)
-      this.#cluster.see(this.#timeline, this.#index, this.#lastMark);
+      this.#cluster.see(this.#timeline, this.#index, this.#marks);
   }
 
   #compareWith({ uid, index, mark }: Seen): "same" | "behind" | "different" | "unknown" {

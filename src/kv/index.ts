@@ -98,6 +98,15 @@ export type { ScheduleOptions } from "./client/jobs/schedules.ts";
 export type { KvTopic, PublishOptions } from "./client/jobs/queue.ts";
 export type { TransactionWrites } from "./client/transactions.ts";
 
+export type {
+  KvTwoPhase,
+  TwoPhaseResult,
+  TwoPhaseTransaction,
+} from "./client/two-phase/coordinator.ts";
+export type { KvListedTwoPhase } from "./client/two-phase/records.ts";
+export type { RecoverOptions } from "./client/two-phase/recovery.ts";
+export type { TwoPhaseSource, TwoPhaseSources } from "./client/two-phase/source.ts";
+
 export type { GrantLeaseOptions, KvLease } from "./client/leases.ts";
 export type {
   ElectionCallOptions,

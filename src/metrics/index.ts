@@ -115,6 +115,11 @@ export class Metrics {
     "quorate_lost_connections_total",
     "Connections to other members that were lost.",
   );
+  readonly #twoPhase = new Metric(
+    "counter",
+    "quorate_two_phase_events_total",
+    "Changes that the recovery of two-phase commit in this process has ended or had to leave, and failed calls.",
+  );
   /** The labels by member, so that frequent events share them. */
   readonly #labels = new Map<string, Labels>();
   readonly #listeners: Listeners = {
@@ -151,6 +156,7 @@ export class Metrics {
       this.#certificateEnd.set({ member }, endsAt / 1000),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
+    "quorate:two-phase": ({ name, type }) => this.#twoPhase.add({ name, type }),
   };
 
   constructor() {
@@ -179,6 +185,7 @@ export class Metrics {
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,
+      this.#twoPhase,
     ].join("");
   }
 

@@ -290,11 +290,11 @@ class Controls extends Instance implements TestCluster {
 /** Tells the world which jobs a client runs, and adds the ids of the client's leases to `leases`. */
 function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCalls {
   const own: Pick<StoreCalls, "call" | "wait"> = {
-    async call(command, options, commandRules) {
+    async call(command, options, commandRules, timeline) {
       const sent: KvCommand = command;
       if (sent.type === "finish")
         for (const { claim } of sent.ends) world.onEnded(`${sent.lease}/${sent.request}/${claim}/`);
-      const applied = await calls.call(command, options, commandRules);
+      const applied = await calls.call(command, options, commandRules, timeline);
       if (sent.type !== "renew-lease") world.writes += 1;
       if (sent.type === "grant-lease") leases.add(applied.index);
       return applied;

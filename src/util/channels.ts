@@ -59,6 +59,21 @@ export interface MonitoringEvents {
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
   readonly "quorate:disconnect": { readonly member: string; readonly peer: string };
+  /**
+   * The recovery of a two-phase commit has `"committed"` or `"aborted"` a change in a source, or a call of recovery or of `run` has `"failed"`.
+   * Recovery also reports in each round what it must leave prepared: a change in an `"unknown-source"`, which its process lacks, and a
+   * `"foreign"` one, whose record this cluster never had or has lost in a rollback.
+   */
+  readonly "quorate:two-phase": {
+    readonly type: "committed" | "aborted" | "failed" | "unknown-source" | "foreign";
+    /** The name that was passed to `twoPhase`. */
+    readonly name: string;
+    readonly source?: string | undefined;
+    /** The id of the transaction. */
+    readonly id?: string | undefined;
+    readonly message: string;
+    readonly error?: unknown;
+  };
 }
 
 interface EventChannel<Name extends keyof MonitoringEvents> {
@@ -77,3 +92,4 @@ export const certificateChannel: EventChannel<"quorate:certificate"> =
   channel("quorate:certificate");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");
 export const disconnectChannel: EventChannel<"quorate:disconnect"> = channel("quorate:disconnect");
+export const twoPhaseChannel: EventChannel<"quorate:two-phase"> = channel("quorate:two-phase");

@@ -49,11 +49,15 @@ export interface StoreCalls {
   readonly timeline: string;
   /** Whether any member has ever answered. */
   readonly hasAnswered: boolean;
-  /** Sends a command. `rules` are those of the options. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command. */
+  /**
+   * Sends a command. `rules` are those of the options. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command, and with
+   * `RAFT_LOST` instead of sending it to another timeline than `timeline`.
+   */
   call<Command extends KvCommand>(
     command: Command,
     options?: CallOptions,
     rules?: Rules,
+    timeline?: string,
   ): Promise<Applied<ResultOf<Command["type"]>>>;
   /** Reads a key, and converts its value. */
   get<Value>(
@@ -117,8 +121,8 @@ export function storeCalls(
     get hasAnswered() {
       return calls.hasAnswered;
     },
-    call: (command, options, rules) =>
-      orReject(() => propose(calls, command, encode(command), deliver, options, rules)),
+    call: (command, options, rules, timeline) =>
+      orReject(() => propose(calls, command, encode(command), deliver, options, rules, timeline)),
     get: (key, convert, options) =>
       orReject(() => {
         machineQueryFrom({ type: "get", key });
@@ -139,11 +143,12 @@ function propose<Result>(
   deliver: <Value>(command: KvCommand, value: Value) => Value | Promise<Value>,
   options: CallOptions | undefined,
   rules: Rules | undefined,
+  timeline: string | undefined,
 ): Promise<Applied<Result>> {
   const { clock } = calls.settings;
-  const conditions = packingOf(command) ?? {
+  const conditions = (timeline === undefined ? packingOf(command) : undefined) ?? {
     // In another timeline, the same id can belong to the lease of another client.
-    timeline: refersToLease(command) ? calls.timeline : "",
+    timeline: timeline ?? (refersToLease(command) ? calls.timeline : ""),
     // The lease could otherwise end because the client has many other calls.
     isUrgent: command.type === "renew-lease",
     isWaiter: command.type === "acquire" && command.wait,

@@ -68,6 +68,10 @@ import { KvTable, nameIn } from "./table.ts";
 import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
 import { Turns } from "./turns.ts";
+import { checkTwoPhase, KvTwoPhase } from "./two-phase/coordinator.ts";
+import { listTwoPhase, Records } from "./two-phase/records.ts";
+import type { KvListedTwoPhase } from "./two-phase/records.ts";
+import type { TwoPhaseSources } from "./two-phase/source.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent, WatchOptions } from "./watch.ts";
 
@@ -304,6 +308,26 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
+   * Returns a coordinator for transactions that change several databases together or not at all. See docs/two-phase.md.
+   *
+   * ```ts
+   * const orders = client.twoPhase("orders", { accounts: postgresSource(pool1), stock: postgresSource(pool2) });
+   * void orders.recover({ signal: shutdown });              // in every process
+   * await orders.run(async (tx) => {
+   *   await tx.prepare("accounts", (db) => db.query("update accounts set cents = cents - 500 where id = 7"));
+   *   await tx.prepare("stock", (db) => db.query("update stock set count = count - 1 where id = 3"));
+   * });
+   * ```
+   *
+   * All names have 1 to 64 characters. Processes with the same `name` finish each other's transactions. Throws `RAFT_INVALID_OPTION`.
+   */
+  twoPhase<Sources extends TwoPhaseSources>(name: string, sources: Sources): KvTwoPhase<Sources> {
+    checkTwoPhase(name, sources);
+    const records = new Records(this.#store, this.#calls, name);
+    return new KvTwoPhase(this.#leases, this.#ids, records, sources);
+  }
+
+  /**
    * Returns the commands and queries of a machine as methods. `options` apply to each call, `consistency` only to queries. Throws
    * `RAFT_INVALID_OPTION`.
    *
@@ -516,6 +540,13 @@ export class KvClient implements AsyncDisposable {
    */
   listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
     return listLeases(this.#store, options);
+  }
+
+  /**
+   * Returns the transactions of `twoPhase` that are decided but not finished, oldest first. If `limit` is reached, any of them can be missing.
+   */
+  listTwoPhase(options: ListOptions = {}): Promise<readonly KvListedTwoPhase[]> {
+    return listTwoPhase(this.#store, this.#calls, options);
   }
 
   /**

@@ -107,7 +107,7 @@ type ReadPage<Item, Position> = (
   options: ReadCallOptions,
 ) => Promise<readonly [items: readonly Item[], last: Position | undefined]>;
 
-async function readPages<Item, Position>(
+export async function readPages<Item, Position>(
   options: ListOptions,
   read: ReadPage<Item, Position>,
 ): Promise<readonly Item[]> {

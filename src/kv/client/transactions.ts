@@ -281,11 +281,8 @@ export class TransactionCall {
     const checked = transaction.when.find(({ key }) => key === this.#place?.key)?.key;
     const { index, result } = await calls.call(transaction, this.#rest());
     if (result.status === "conflict") return { key: transaction.when[result.failedAt]?.key };
-    if (result.status === "aborted") {
-      const write = transaction.then[result.failedAt];
-      const isFull = result.cause.status === "full" && write !== undefined && isJobOperation(write);
-      throw isFull ? fullQueueError(write, result.cause) : failureOf(write, result.cause.status);
-    }
+    if (result.status === "aborted")
+      throw abortError(transaction.then[result.failedAt], result.cause);
     const before = checked === undefined ? undefined : seen.get(checked);
     seen.clear();
     if (checked === undefined || before === undefined) return undefined;
@@ -400,6 +397,15 @@ function valueAfter(write: KeyChange, value: StoredValue | undefined): StoredVal
   const change = changeBy(write, value === undefined ? undefined : { value, index: 0 });
   if (change.status === "ok") return change.value;
   throw failureOf(write, change.status);
+}
+
+/** Returns the error for the write that has aborted a transaction. */
+export function abortError(
+  write: TransactionOperation | undefined,
+  cause: OperationResult,
+): RaftError {
+  const isFull = cause.status === "full" && write !== undefined && isJobOperation(write);
+  return isFull ? fullQueueError(write, cause) : failureOf(write, cause.status);
 }
 
 function failureOf(

@@ -1,0 +1,31 @@
+/** The contract between two-phase commit and a database that takes part in it. */
+
+/**
+ * A database that can prepare a change, and commit or abort it later, also at the request of another process. `Connection` is what the
+ * change is made with. Ids have at most 64 lowercase letters and digits, and all sources of a transaction get the same one.
+ *
+ * A source must never end a prepared change by itself, for example after a timeout. Each `signal` aborts when the caller stops waiting.
+ */
+export interface TwoPhaseSource<Connection = unknown> {
+  /**
+   * Runs `work` and prepares its change. If this resolves, the change survives a crash of the source, and `commit` cannot be refused. Rejects if
+   * `work` does. `timeoutMs` is the time that is left, as a positive integer.
+   */
+  prepare(
+    id: string,
+    work: (connection: Connection) => Promise<unknown>,
+    signal: AbortSignal,
+    timeoutMs?: number,
+  ): Promise<unknown>;
+  /** Commits a change. Resolves when no change with this id is prepared any more, also if none was before. Otherwise rejects. */
+  commit(id: string, signal?: AbortSignal): Promise<unknown>;
+  /** Discards a change. Resolves and rejects like `commit`. */
+  abort(id: string, signal?: AbortSignal): Promise<unknown>;
+  /** Returns the ids of all prepared changes. */
+  prepared(signal?: AbortSignal): Promise<readonly string[]>;
+  /** Returns the commands with which an operator commits or aborts a change that `prepared` has listed. They appear in reports. */
+  manualCommands?(id: string): string;
+}
+
+/** Sources by their names. A name must mean the same database in every process. */
+export type TwoPhaseSources = Readonly<Record<string, TwoPhaseSource>>;
