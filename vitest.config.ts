@@ -10,7 +10,12 @@ const isBuilt = process.env["npm_lifecycle_event"] === "test";
 
 /** Patterns of the tests that only a script of their own runs, because they build another commit, install packages or need other programs. */
 const SEPARATE: Readonly<Record<string, readonly string[]>> = {
-  acceptance: ["test/acceptance/embedded-service.test.ts", "test/acceptance/http/**"],
+  acceptance: [
+    "test/acceptance/embedded-service.test.ts",
+    "test/acceptance/http/**",
+    "test/acceptance/postgres/**",
+  ],
+  "test:postgres": ["test/acceptance/postgres/**"],
   "test:upgrade": ["test/acceptance/upgrade.test.ts"],
   "check:setups": ["test/setups/installed.test.ts"],
 };
@@ -45,9 +50,9 @@ export default defineConfig({
   test: {
     include: ["test/**/*.test.ts"],
     sequence: { sequencer: LongestFirst },
-    exclude: Object.entries(SEPARATE)
-      .filter(([script]) => script !== process.env["npm_lifecycle_event"])
-      .flatMap(([, patterns]) => patterns),
+    exclude: Object.values(SEPARATE)
+      .flat()
+      .filter((pattern) => !SEPARATE[process.env["npm_lifecycle_event"] ?? ""]?.includes(pattern)),
     testTimeout: 60_000,
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,

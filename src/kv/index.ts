@@ -106,6 +106,8 @@ export type {
 export type { KvListedTwoPhase } from "./client/two-phase/records.ts";
 export type { RecoverOptions } from "./client/two-phase/recovery.ts";
 export type { TwoPhaseSource, TwoPhaseSources } from "./client/two-phase/source.ts";
+export { postgresSource } from "./client/two-phase/postgres.ts";
+export type { PostgresConnection, PostgresPool } from "./client/two-phase/postgres.ts";
 
 export type { GrantLeaseOptions, KvLease } from "./client/leases.ts";
 export type {
