@@ -66,6 +66,8 @@ export interface LoadResult {
   readonly failed: number;
   /** Message of the first error. */
   readonly failure?: string | undefined;
+  /** Size of the JavaScript objects and buffers of a member that has collected its garbage. */
+  readonly heapBytes?: number;
 }
 
 /** Messages of a child process. */

@@ -22,13 +22,16 @@ async function run({ probe }: ProbeJob): Promise<LoadResult> {
   // The timer needs some turns to begin, and to notice the last block.
   await sleep(10);
   if (probe === "report") delays.disable();
-  if (probe === "collect") await collect();
-  return { count: 0, elapsedMs: delays.max / 1e6, latency: [], failed: 0 };
+  const result = { count: 0, elapsedMs: delays.max / 1e6, latency: [], failed: 0 };
+  return probe === "collect" ? { ...result, heapBytes: await collect() } : result;
 }
 
-async function collect(): Promise<void> {
+/** Returns the bytes that are still in use. */
+async function collect(): Promise<number> {
   for (let count = 0; count < COLLECTIONS; count += 1) {
     globalThis.gc?.();
     await sleep(PAUSE_MS);
   }
+  const { heapUsed, external } = process.memoryUsage();
+  return heapUsed + external;
 }

@@ -72,7 +72,10 @@ export async function measureFootprint(run: Run, clusters: Clusters): Promise<vo
   }
 }
 
-/** Measures the memory of three members, without garbage, as more and more jobs have finished. */
+/**
+ * Measures the memory of three members, without garbage, as more and more jobs have finished. The heap is what their objects and buffers
+ * need. The memory of the processes also contains free room that V8 and `malloc` keep, which varies by some MiB in each member.
+ */
 export async function measureMemory(run: Run, clusters: Clusters): Promise<void> {
   const systems = await clusters.quorate();
   const job = { operation: "enqueue", connections: QUORATE_WORKERS } as const;
@@ -81,10 +84,15 @@ export async function measureMemory(run: Run, clusters: Clusters): Promise<void>
     run.progress.step(`${count} jobs`);
     for (const system of systems) {
       await run.measure(system, { ...job, ...COUNTED, operations: count - before });
-      await Promise.all(system.members.map((member) => member.run({ probe: "collect" })));
+      const probes = await Promise.all(
+        system.members.map((member) => member.run({ probe: "collect" })),
+      );
+      const load = { count, unit: "finished jobs" };
+      const heapBytes = sum(probes.map((probe) => probe.heapBytes ?? 0));
+      run.record(system, { what: "heap in MiB", load }, mebibytes(heapBytes));
       const bytes = system.pids.flatMap((pid) => usageOf(pid)?.anonymousBytes ?? []);
-      const label = { what: "memory in MiB", load: { count, unit: "finished jobs" } };
-      if (bytes.length > 0) run.record(system, label, mebibytes(sum(bytes)));
+      if (bytes.length > 0)
+        run.record(system, { what: "memory in MiB", load }, mebibytes(sum(bytes)));
     }
     before = count;
   }
