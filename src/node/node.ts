@@ -252,6 +252,11 @@ export class RaftNode<
     return this.#driver.capture();
   }
 
+  /** Whether `status().role` is "leader". It takes much less time. */
+  get isLeader(): boolean {
+    return this.#stopping === undefined && this.state.role === "leader";
+  }
+
   /** Returns the current state of this member. */
   status(): NodeStatus {
     const status = statusOf(this.#driver, this.#settings);

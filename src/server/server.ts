@@ -39,6 +39,7 @@ import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
   readonly logger: Logger;
+  readonly isLeader: boolean;
   /** Proposes a session command. The bytes are not copied, so they must not be changed afterwards. */
   submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
   /** Requests the answer to a query. */

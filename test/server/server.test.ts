@@ -55,6 +55,7 @@ class World {
   constructor(options: Partial<ClientServerOptions<unknown>> = {}) {
     this.host = {
       logger: silentLogger,
+      isLeader: true,
       submitEncoded: (command, handler, requestId) =>
         void this.submitted.push({ command, handler, requestId }),
       submitRead: (query, handler) => {

@@ -143,7 +143,7 @@ export class SnapshotTaker {
   /** Whether the space on the disk calls for a snapshot. */
   #savesSpace(entries: number): boolean {
     const { space, stateMachine } = this.#context;
-    if (!space.isMeasured || entries === 0) return false;
+    if (!space.isMeasured) return false;
     const bytes = this.#commandBytes + entries * ENTRY_HEADER_BYTES;
     if (bytes >= this.#flushShare * space.logBytes) return true;
     if (stateMachine.durable === undefined)
@@ -178,6 +178,8 @@ export class SnapshotTaker {
   #isDue(): boolean {
     const { snapshot, stateMachine } = this.#context;
     const entries = this.#marks.end.index - this.#taken.index;
+    // Each turn asks, also those that only answer reads.
+    if (entries === 0) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
     if (this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;

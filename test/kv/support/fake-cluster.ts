@@ -180,8 +180,12 @@ export class FakeCluster implements ClientLink {
 
   #host(node: string, disconnect: () => void): ClientHost<KvQuery> {
     let hangs = false;
+    const isLeader = (): boolean => this.leader === node;
     return {
       logger: silentLogger,
+      get isLeader() {
+        return isLeader();
+      },
       submitEncoded: (command, handler, requestId) => {
         if (this.leader !== node) return handler.failed(requestId, this.#notLeader(node));
         const fate = this.script.shift() ?? "apply";
