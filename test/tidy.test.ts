@@ -199,10 +199,11 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 }
 
 test.each([
-  ["test/core/RULES.md", "(?<!store |embedding |http )\\brules?"],
+  ["test/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
   ["test/embedding/RULES.md", "embedding rules?"],
   ["test/http/RULES.md", "http rules?"],
   ["test/kv/RULES.md", "store rules?"],
+  ["test/kv/two-phase/RULES.md", "two-phase rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {
   const known = rulesIn(list);
   expect(citationsOf(name).filter(({ number }) => !known.includes(number))).toEqual([]);
@@ -211,6 +212,7 @@ test.each([
 test.each([
   ["test/http/RULES.md", "http rules?"],
   ["test/kv/RULES.md", "store rules?"],
+  ["test/kv/two-phase/RULES.md", "two-phase rules?"],
   ["test/embedding/RULES.md", "embedding rules?"],
 ])("a test cites each rule in %s", (list, name) => {
   const cited = new Set(citationsOf(name).map(({ number }) => number));

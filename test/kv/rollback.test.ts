@@ -4,38 +4,13 @@ import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../src/client/client.ts";
 import { withClients } from "../../src/server/with-clients.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
+import { restart } from "./support/copies.ts";
 import { World } from "./support/world.ts";
 
 const ROLLED_BACK = { code: "RAFT_ROLLED_BACK", outcome: "rejected" };
-
-type Disks = ReadonlyMap<string, MemoryDisk>;
-
-async function copyOf(disk: MemoryDisk): Promise<MemoryDisk> {
-  const copy = new MemoryDisk();
-  const [from, to] = [disk.folder(), copy.folder()];
-  await Promise.all([from.open(), to.open()]);
-  for (const name of await from.list()) {
-    const file = await from.openFile(name);
-    await to.create(name, file.size);
-    await (await to.openFile(name)).write(await file.read(0, file.size), 0);
-  }
-  await Promise.all([from.close(), to.close()]);
-  return copy;
-}
-
-/** Starts all members again, by default with the disks that they have. Returns copies of the disks that they had. */
-async function restart(cluster: Cluster, disks?: Disks): Promise<Disks> {
-  const copies = new Map<string, MemoryDisk>();
-  for (const id of cluster.ids) cluster.crash(id);
-  for (const id of cluster.ids) copies.set(id, await copyOf(cluster.server(id).disk));
-  for (const id of cluster.ids) await cluster.boot(id, disks?.get(id));
-  await cluster.leader();
-  return copies;
-}
 
 /** Cuts a client off. Returns a function that connects it again. */
 function hide(world: World, client: KvClient): () => void {
