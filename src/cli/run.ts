@@ -58,6 +58,10 @@ const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise
     "show the schedules of jobs and their next occurrences",
     async () => (await import("./commands/jobs.ts")).schedules,
   ],
+  "two-phase": [
+    "show transactions across databases that are decided, but not finished",
+    async () => (await import("./commands/two-phase.ts")).twoPhase,
+  ],
   log: [
     "show the log of a stopped member, and check it for damage",
     async () => (await import("./commands/log.ts")).log,

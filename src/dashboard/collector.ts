@@ -6,9 +6,9 @@
 import type { ClientLink, Clock, MemberStatus, Timer } from "../index.ts";
 import { STORE_NAME } from "../kv/index.ts";
 import type { KvClient } from "../kv/index.ts";
-import { readLocks, readQueues } from "./lists.ts";
+import { readLocks, readQueues, readTwoPhase } from "./lists.ts";
 import { answerOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
-import type { DashboardState, LockList, Playground, QueueState } from "./state.ts";
+import type { DashboardState, LockList, Playground, QueueState, TwoPhaseList } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 
 const INTERVAL_MS = 500;
@@ -44,6 +44,7 @@ export class Collector {
   #stateMachine: string | undefined;
   #locks: LockList | undefined;
   #queues: readonly QueueState[] | undefined;
+  #twoPhase: TwoPhaseList | undefined;
   #storeReadAt = -Infinity;
   #werePagesOpen = false;
   #timer: Timer | undefined;
@@ -103,6 +104,7 @@ export class Collector {
       load: this.#load.points,
       locks: this.#locks,
       queues: this.#queues,
+      twoPhase: this.#twoPhase,
       counter: playground?.counter,
     });
   }
@@ -152,12 +154,14 @@ export class Collector {
     if (this.feed.size === 0 || clock.now() - this.#storeReadAt < STORE_INTERVAL_MS) return;
     this.#storeReadAt = clock.now();
     const options = { timeoutMs: STORE_INTERVAL_MS };
-    const [locks, queues] = await Promise.allSettled([
+    const [locks, queues, twoPhase] = await Promise.allSettled([
       readLocks(client, options),
       readQueues(client, options),
+      readTwoPhase(client, options),
     ]);
     if (locks.status === "fulfilled") this.#locks = locks.value;
     if (queues.status === "fulfilled") this.#queues = queues.value;
+    if (twoPhase.status === "fulfilled") this.#twoPhase = twoPhase.value;
   }
 }
 

@@ -1,10 +1,10 @@
-/** Lists the queues and the locks for the page. */
+/** Lists the queues, the locks and the unfinished transactions for the page. */
 
 import type { CallOptions } from "../client/index.ts";
 import { systemClock } from "../index.ts";
 import type { KvClient, KvJobInfo, KvListedLock, KvListedSchedule } from "../kv/index.ts";
 import { holderOf } from "../util/holders.ts";
-import type { LockHolder, LockList, LockState, QueueState } from "./state.ts";
+import type { LockHolder, LockList, LockState, QueueState, TwoPhaseList } from "./state.ts";
 
 const MAX_QUEUES = 100;
 const MAX_SCHEDULES = 1000;
@@ -54,10 +54,10 @@ export function nextDueIn(jobs: readonly Pick<KvJobInfo, "state" | "dueAt">[]): 
   return times.length === 0 ? undefined : Math.max(0, Math.min(...times) - systemClock.wallTime());
 }
 
-/** Maximum number of holders and waiting processes that are read at a time. */
+/** Maximum number of holders and waiting processes, or of transactions, that are read at a time. */
 const MAX_ENTRIES = 1000;
 const MAX_LOCKS = 100;
-/** Maximum number of processes that the page shows for a lock. */
+/** Maximum number of processes that the page shows for a lock, and of transactions. */
 const MAX_SHOWN = 10;
 
 export async function readLocks(client: KvClient, options: CallOptions): Promise<LockList> {
@@ -91,4 +91,18 @@ function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
   return entries
     .slice(0, MAX_SHOWN)
     .map(({ host, process, durationMs }) => ({ process: holderOf(host, process), durationMs }));
+}
+
+/** Age in milliseconds from which a decided transaction is shown. Younger ones are normal, and would make the page flicker. */
+const LATE_MS = 5000;
+
+export async function readTwoPhase(client: KvClient, options: CallOptions): Promise<TwoPhaseList> {
+  const all = await client.listTwoPhase({ ...options, limit: MAX_ENTRIES });
+  const late = all.filter(({ ageMs }) => ageMs >= LATE_MS);
+  return {
+    transactions: late
+      .slice(0, MAX_SHOWN)
+      .map(({ id, name, pending, ageMs }) => ({ id, name, pending, ageMs })),
+    isPartial: late.length > MAX_SHOWN,
+  };
 }

@@ -107,6 +107,23 @@ export interface LockList {
   readonly isPartial: boolean;
 }
 
+/** A transaction of two-phase commit that is decided, but not finished. */
+export interface UnfinishedTransaction {
+  readonly id: string;
+  readonly name: string;
+  /** The sources that it waits for. */
+  readonly pending: readonly string[];
+  /** Time since the decision. */
+  readonly ageMs: number;
+}
+
+export interface TwoPhaseList {
+  /** The oldest first. */
+  readonly transactions: readonly UnfinishedTransaction[];
+  /** Whether there are more. */
+  readonly isPartial: boolean;
+}
+
 export interface QueueState {
   readonly name: string;
   /** Texts about the schedules of the queue that have skipped occurrences. */
@@ -163,6 +180,7 @@ export interface DashboardState {
   /** `undefined` if no answer has arrived yet. */
   readonly locks: LockList | undefined;
   readonly queues: readonly QueueState[] | undefined;
+  readonly twoPhase: TwoPhaseList | undefined;
   /** `undefined` unless the cluster is a local one. */
   readonly counter: CounterState | undefined;
 }

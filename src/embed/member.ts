@@ -8,7 +8,7 @@ import type { Transport } from "../interfaces/transport.ts";
 import { kvStore } from "../kv/index.ts";
 import { machinesIn } from "../kv/protocol/machines.ts";
 import type { Machine } from "../kv/protocol/machines.ts";
-import { queueMetrics } from "../metrics/index.ts";
+import { queueMetrics, twoPhaseMetrics } from "../metrics/index.ts";
 import { RaftNode } from "../node/node.ts";
 import type { MemberOptions } from "../node/options.ts";
 import { fileStorage } from "../storage/file-storage.ts";
@@ -65,7 +65,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
     starting.then((late) => late.stop()).catch(() => undefined);
     return;
   }
-  if (health !== undefined) health.moreMetrics = () => queueMetrics(member).catch(() => "");
+  if (health !== undefined) health.moreMetrics = () => storeMetrics(member);
   // The event "stopped" has the same error.
   member.on("error", () => undefined);
   member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
@@ -113,4 +113,10 @@ function adviceFor(error: unknown): string {
   if (code === "ERR_UNKNOWN_FILE_EXTENSION")
     return ". This version of Node does not run TypeScript: name the compiled file, install tsx, or pass a list of machines with thread: false";
   return "";
+}
+
+/** Returns the metrics that are read from the store, without those that cannot be read at the moment. */
+async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
+  const texts = [queueMetrics, twoPhaseMetrics].map((read) => read(member).catch(() => ""));
+  return (await Promise.all(texts)).join("");
 }

@@ -7,6 +7,7 @@ import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
 
 export { queueMetrics } from "./queues.ts";
+export { twoPhaseMetrics } from "./two-phase.ts";
 export type { MonitoringEvents } from "../util/channels.ts";
 
 type Listeners = {

@@ -284,6 +284,7 @@ test("each command has a help page", async () => {
     "locks",
     "jobs",
     "schedules",
+    "two-phase",
     "log",
     "report",
   ];

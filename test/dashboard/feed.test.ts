@@ -12,6 +12,7 @@ const STATE: DashboardState = {
   load: [],
   locks: undefined,
   queues: undefined,
+  twoPhase: undefined,
   counter: undefined,
   stateMachine: undefined,
 };

@@ -8,6 +8,8 @@ import { MemberClient } from "../../client/index.ts";
 import type { MemberStatus, RemoteStatus } from "../../client/index.ts";
 import { isRaftError, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
+import { KvClient, STORE_NAME } from "../../kv/index.ts";
+import type { KvListedTwoPhase } from "../../kv/index.ts";
 import { TcpClientLink } from "../../transport/tcp.ts";
 import type { Credentials } from "../../transport/tcp.ts";
 import { PRIVATE_FILE } from "../../util/folders.ts";
@@ -34,18 +36,22 @@ export type Report =
 /** Maximum time to wait for a member to become ready unless `--timeout` is given. It first has to read its data. */
 const READY_TIMEOUT_MS = 60_000;
 
-/** Maximum time in milliseconds to ask a member why it is not ready. */
+/** Maximum time in milliseconds for a further question to a member, such as why it is not ready. */
 const LAST_QUESTION_MS = 2000;
 
 /** Time in milliseconds for which an answer that was passed on waits for one from the member's own address. */
 const PREFERENCE_MS = 100;
+
+/** Age in milliseconds from which a decided transaction is late. Recovery has had two rounds by then. */
+const LATE_MS = 5000;
 
 export function status(command: Command): void {
   asClient(command, `, and ${READY_TIMEOUT_MS} with --ready`)
     .description(
       `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
 entry that it has applied, the range of its log, its last snapshot, and how much of its disk is used and free. If a member
-does not answer at its own address, an endpoint passes the question on. The exit code is 1 if no endpoint responds.`,
+does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
+commit have been waiting for a source for 5 seconds. The exit code is 1 if no endpoint responds.`,
     )
     .option(
       "--ready [ID]",
@@ -67,6 +73,8 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
     obstacles = [await untilMemberReady(flags.ready, { ...settings, timeoutMs: readyWithinMs })];
   const reports = await askAll(settings);
   print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
+  const late = flags.json ? [] : await lateTransactions(reports, settings);
+  if (late.length > 0) print(styleText("yellow", lateText(late)));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) process.stderr.write(`${problem}\n`);
   if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
@@ -208,6 +216,46 @@ function memberAt(
   return MemberClient.connect(endpoint, { timeoutMs, link: new TcpClientLink(credentials) });
 }
 
+/**
+ * Returns the transactions of two-phase commit that should have finished, oldest first, or none if they cannot be read. Asks the endpoint that
+ * has applied the most, which needs no leader.
+ */
+async function lateTransactions(
+  reports: readonly Report[],
+  { endpoints, timeoutMs, credentials }: ClientSettings,
+): Promise<readonly KvListedTwoPhase[]> {
+  const [latest] = reports
+    .filter((reply) => "status" in reply)
+    .filter((reply) => endpoints.includes(reply.endpoint))
+    .filter((reply) => reply.status.stateMachine === STORE_NAME && reply.status.lastApplied > 0)
+    .toSorted((a, b) => b.status.lastApplied - a.status.lastApplied);
+  if (latest === undefined) return [];
+  const client = KvClient.connect({
+    endpoints: [latest.endpoint],
+    timeoutMs: Math.min(timeoutMs, LAST_QUESTION_MS),
+    link: new TcpClientLink(credentials),
+  });
+  try {
+    const all = await client.listTwoPhase({ consistency: "local" });
+    return all.filter(({ ageMs }) => ageMs >= LATE_MS);
+  } catch (error) {
+    if (isRaftError(error)) return [];
+    throw error;
+  } finally {
+    await client.close();
+  }
+}
+
+function lateText(late: readonly KvListedTwoPhase[]): string {
+  const sources = [...new Set(late.flatMap(({ pending }) => pending))].join(", ");
+  const age = durationOf(late[0]?.ageMs ?? 0);
+  const text =
+    late.length === 1
+      ? `1 decided transaction has been waiting for ${sources} for ${age}`
+      : `${late.length} decided transactions wait for ${sources}, the oldest for ${age}`;
+  return `${text}: see "quorate two-phase"`;
+}
+
 /** Converts the answer to plain data. */
 export function toJson(reply: Report): unknown {
   const { endpoint } = reply;
@@ -302,8 +350,10 @@ async function write(path: string, flags: ClientFlags & { readonly force?: true 
       diagnostics: await diagnosticsAt(each, timeoutMs, credentials),
     })),
   );
+  const late = await lateTransactions(asked, settings);
+  const twoPhase = late[0] && { waiting: late.length, oldestAgeMs: late[0].ageMs };
   const createdAt = new Date().toISOString();
-  const content = { createdAt, version: version(), runtime: process.version, members };
+  const content = { createdAt, version: version(), runtime: process.version, members, twoPhase };
   const text = `${JSON.stringify(content, undefined, 2)}\n`;
   await writeFile(path, text, { mode: PRIVATE_FILE }).catch((error: unknown) => {
     throw storageFailure(error, "cannot write the report");

@@ -9,6 +9,7 @@ import { showLocks } from "./locks.ts";
 import { showMembers } from "./members.ts";
 import { showQueues } from "./queues.ts";
 import { showNotes, showSummary } from "./summary.ts";
+import { showTwoPhase } from "./two-phase.ts";
 
 const connection = find("#connection");
 const period = findAs(HTMLSelectElement, "#period");
@@ -37,6 +38,7 @@ function showStateMachine(state: DashboardState): void {
   showKeys(state);
   showLocks(state);
   showQueues(state);
+  showTwoPhase(state);
 }
 
 period.addEventListener("change", () => {

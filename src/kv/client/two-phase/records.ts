@@ -79,7 +79,7 @@ export async function listTwoPhase(
   { settings }: Calls,
   options: ListOptions,
 ): Promise<readonly KvListedTwoPhase[]> {
-  const all = await readDecided(store, PREFIX, options);
+  const all = await readDecided(store, options);
   const now = settings.clock.wallTime();
   return all
     .map(({ decision: { id, name, sources, pending, decidedAt } }) => {
@@ -165,7 +165,7 @@ export class Records {
 
   /** Returns the records that say "committed". */
   async decided(options: CallOptions): Promise<readonly Decided[]> {
-    const all = await readDecided(this.#store, PREFIX + this.#hash, options);
+    const all = await readDecided(this.#store, options, PREFIX + this.#hash);
     return all.filter(({ decision }) => decision.name === this.name);
   }
 
@@ -226,10 +226,11 @@ export class Records {
   }
 }
 
-function readDecided(
-  store: StoreCalls,
-  prefix: string,
+/** Returns the records that say "committed", by default those of all names. */
+export function readDecided(
+  store: Pick<StoreCalls, "ask">,
   options: ListOptions,
+  prefix: string = PREFIX,
 ): Promise<readonly Decided[]> {
   return readPages(options, async (after: string | undefined, limit, rest) => {
     const range = { start: after ?? prefix, end: `${prefix}~`, limit, reverse: false };
