@@ -558,7 +558,7 @@ test("the table of errors lists all error codes", () => {
 test("the tests in the list of demands exist", () => {
   const list = textOf("docs/applications.md");
   const rows = [...list.matchAll(/^\| .* \| ([\w/-]+): (.*) \|$/gm)];
-  expect(rows.length).toBe(36);
+  expect(rows.length).toBe(37);
   const missing = rows.filter(
     ([, file = "", name = ""]) => !textOf(`test/${file}.test.ts`).includes(name),
   );
