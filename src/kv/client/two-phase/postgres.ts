@@ -165,11 +165,11 @@ async function withConnection<Connection extends PostgresConnection, Value>(
   use: (db: Connection) => Promise<Value>,
 ): Promise<Value> {
   const scope = new Scope(systemClock, signal);
+  // The pool does not listen while a connection is in use, and an event without a listener would end the process.
+  const onError = (error: Error): void => scope.end(error);
   // A request to the pool cannot be cancelled, so it keeps its permit even after the scope has ended.
   const borrow = async (): Promise<Value> => {
     const db = await pool.connect();
-    // The pool does not listen while a connection is in use, and an event without a listener would end the process.
-    const onError = (error: Error): void => scope.end(error);
     db.on("error", onError);
     let isClean = true;
     try {
