@@ -71,6 +71,33 @@ test.each(Object.entries(WAYS))(
   },
 );
 
+test("two-phase rule 9: after recover, a decision that may never have been committed is only finished if no source has aborted it", async () => {
+  const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
+  const warnings: string[] = [];
+  const endpoints = [machines.address("n1")];
+  await using client = connect({ endpoints, timeoutMs: 100_000, logger: loggerFor(warnings) });
+  const [a, b] = [new FakeSource(), new FakeSource()];
+  const orders = client.twoPhase("orders", { a, b });
+  a.before.commit = b.before.commit = refuse;
+  await orders.run(order);
+  const { id } = await orders.run(order);
+  await machines.member("n1").kill();
+  // Other members would have done this if only n1 had stored the decision.
+  await a.abort(id);
+  await succeed("recover", `n1=${machines.folder("n1")}`, "--copies");
+  await machines.start("n1", "n1");
+  await client.get("orders");
+  [a.before, b.before] = [{}, {}];
+
+  void orders.recover({ intervalMs: 20 });
+
+  await expect.poll(() => client.listTwoPhase(), PATIENT).toMatchObject([{ id }]);
+  await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`abort("${id}")`)]);
+  expect([a.rows, b.rows, ...b.changes.keys()]).toEqual([["row"], ["row"], id]);
+  await b.abort(id);
+  await expect.poll(() => client.listTwoPhase(), PATIENT).toEqual([]);
+}, 120_000);
+
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
   const machines = await Machines.cluster(["n1", "n2", "n3"]);
   const [a, b] = [new FakeSource(), new FakeSource()];

@@ -57,6 +57,8 @@ export interface Decided {
     readonly state: "committed";
     /** Milliseconds since 1970. */
     readonly decidedAt: number;
+    /** Set if a later cluster has found that no source has aborted the transaction. */
+    readonly isAdopted?: true;
   };
   readonly index: LogIndex;
 }
@@ -161,6 +163,22 @@ export class Records {
     // Each other write has removed a source from the list, so this ends.
     const current = result.status === "mismatch" ? decidedIn(result.previous) : undefined;
     if (current !== undefined) await this.confirm(current, sources, options);
+  }
+
+  /**
+   * Returns whether a source may have aborted a transaction in spite of its decision. `recover` takes over the whole log of a member, also
+   * entries that the old cluster has never committed. A source that has confirmed its commit proves that the decision was not one of them.
+   */
+  isInDoubt({ decision: { id, sources, pending, isAdopted } }: Decided): boolean {
+    const isUnproven = sources.length > 1 && pending.length === sources.length && !isAdopted;
+    return isUnproven && !id.startsWith(this.#ownStart);
+  }
+
+  /** Ends the doubt about a decision, unless its record has changed. */
+  async adopt({ decision, index }: Decided, options: CallOptions): Promise<void> {
+    const value = stored({ ...decision, isAdopted: true });
+    const write = { key: keyOf(decision.id), expected: { type: "index", index }, value } as const;
+    await this.#store.call({ type: "compare-and-set", ...write }, options);
   }
 
   /** Returns the records that say "committed". */

@@ -10,7 +10,7 @@ import { abortSignal, checkOptions, format, integer } from "../../../util/check-
 import type { Rules } from "../../../util/check-options.ts";
 import { Scope } from "../../../util/scope.ts";
 import type { ClientLeases } from "../leases.ts";
-import type { Records } from "./records.ts";
+import type { Decided, Records } from "./records.ts";
 import type { TwoPhaseSource } from "./source.ts";
 
 /** Options for `recover`. */
@@ -70,7 +70,7 @@ export class Recovery {
       () => this.#commitDecided(name, source),
       () => this.#abortAbandoned(name, source),
     ]);
-    tasks.push(() => this.#reportUnknownSources());
+    tasks.push(() => this.#checkDecided());
     await Promise.all(tasks.map((task) => this.#repeat(task)));
     this.#scope.dispose();
   }
@@ -86,6 +86,7 @@ export class Recovery {
     const options = { signal: this.#scope.signal };
     for (const decided of await this.#records.decided(options)) {
       const { id, pending } = decided.decision;
+      if (this.#records.isInDoubt(decided)) continue;
       if (!pending.includes(name) || !(await this.#end("commit", name, source, id))) continue;
       // On a full disk this fails for each record, and must not keep the other changes locked.
       await this.#records
@@ -98,7 +99,7 @@ export class Recovery {
   async #abortAbandoned(name: string, source: TwoPhaseSource): Promise<void> {
     const options = { signal: this.#scope.signal };
     const prepared = await this.#prepared(name, source);
-    if (prepared.length === 0) return;
+    if (prepared === undefined || prepared.length === 0) return;
     const { ids, timeline } = await this.#records.missing(prepared, options);
     if (ids.length === 0) return;
     // Most of these transactions have simply finished in the meantime, and must not be reported.
@@ -111,14 +112,36 @@ export class Recovery {
     }
   }
 
-  async #reportUnknownSources(): Promise<void> {
-    for (const { decision } of await this.#records.decided({ signal: this.#scope.signal })) {
-      const { id, pending } = decision;
+  /** Handles the decisions that `#commitDecided` cannot finish. */
+  async #checkDecided(): Promise<void> {
+    for (const decided of await this.#records.decided({ signal: this.#scope.signal })) {
+      const { id, pending } = decided.decision;
+      if (this.#records.isInDoubt(decided)) await this.#examine(decided);
       for (const source of pending.filter((name) => !this.#sources.has(name))) {
         const text = `cannot commit ${id}, because this process has no source ${format(source)}`;
         this.#warn("unknown-source", { source, id }, `${text}: run recover in one that has it`);
       }
     }
+  }
+
+  /** Adopts a decision of a former cluster if all sources or none still have the change. Otherwise only a person can tell how it has ended. */
+  async #examine(decided: Decided): Promise<void> {
+    const { id, sources } = decided.decision;
+    const holders: (readonly [string, TwoPhaseSource])[] = [];
+    for (const name of sources) {
+      const source = this.#sources.get(name);
+      const ids = source && (await this.#prepared(name, source));
+      if (source === undefined || ids === undefined) return;
+      if (ids.includes(id)) holders.push([name, source]);
+    }
+    const options = { signal: this.#scope.signal };
+    if (holders.length === 0 || holders.length === sources.length)
+      return this.#records.adopt(decided, options);
+    // Another process may have adopted it meanwhile.
+    const current = await this.#records.decided(options);
+    if (!current.some(({ index }) => index === decided.index)) return;
+    for (const [name, source] of holders)
+      this.#reportForeign(name, source, id, ORIGINS["other-cluster"]);
   }
 
   #reportForeign(name: string, source: TwoPhaseSource, id: string, origin: string): void {
@@ -130,14 +153,14 @@ export class Recovery {
     this.#warn("foreign", { source: name, id }, text);
   }
 
-  /** Returns the prepared ids with this name, or none if the source fails. */
-  async #prepared(name: string, source: TwoPhaseSource): Promise<readonly string[]> {
+  /** Returns the prepared ids with this name, or `undefined` if the source fails. */
+  async #prepared(name: string, source: TwoPhaseSource): Promise<readonly string[] | undefined> {
     try {
       const ids = await this.#call((signal) => source.prepared(signal));
       return ids.filter((id) => this.#records.hasName(id));
     } catch (error) {
       this.#fail({ source: name }, `cannot list the changes in the source ${format(name)}`, error);
-      return [];
+      return undefined;
     }
   }
 
