@@ -1,11 +1,13 @@
 /**
  * The calls of a simulated client, with answers that members may give but rarely do in a short run: pages with few keys, changes that are
- * forgotten, and answers to long polls that the client handles late.
+ * forgotten, local reads from a member that lags, and answers to long polls that the client handles late.
+ * On request, writes also arrive late or lose their answers.
  */
 
 import { Calls } from "../../src/client/calls.ts";
 import type { Accept } from "../../src/client/calls.ts";
 import type { ClientOptions, ReadCallOptions } from "../../src/client/options.ts";
+import { RaftError } from "../../src/errors.ts";
 import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
 import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
@@ -14,7 +16,12 @@ import { pause } from "../../src/util/scope.ts";
 /** Maximum delay of a query or of its answer, in milliseconds. */
 const MAX_DELAY_MS = 400;
 
+/** Maximum delay of a write, in milliseconds. */
+const MAX_WRITE_DELAY_MS = 1500;
+
 export class AwkwardCalls extends Calls {
+  /** Whether some writes are sent late, as by a process that is paused, and others take effect with an unknown outcome. */
+  hasAwkwardWrites = false;
   readonly #rng: Rng;
   readonly #timelines = new Set<string>();
 
@@ -37,7 +44,27 @@ export class AwkwardCalls extends Calls {
       this.onlyCluster();
       return accept(index, value) as Value;
     };
-    return super.propose(command, noting, ...rest);
+    const send = (): Promise<Value> => super.propose(command, noting, ...rest);
+    if (!this.hasAwkwardWrites || !this.#rng.chance(250_000)) return send();
+    if (this.#rng.chance(700_000))
+      return pause(this.settings.clock, this.#rng.below(MAX_WRITE_DELAY_MS)).then(send);
+    return send().then(() => {
+      throw new RaftError("RAFT_TIMEOUT", "the answer is lost", { outcome: "unknown" });
+    });
+  }
+
+  /**
+   * Some local reads of a key find nothing, as on a member that has not applied the log yet. Real members rarely lag at the right moment,
+   * which would hide a local read where a linearizable one is needed.
+   */
+  override read<Value>(
+    query: unknown,
+    accept: Accept<Value>,
+    options?: ReadCallOptions,
+  ): Promise<Value> {
+    const mayLag = typeof query === "string" && options?.consistency === "local";
+    const isStale = mayLag && this.#rng.chance(300_000);
+    return super.read(query, isStale ? () => accept(0, []) : accept, options);
   }
 
   override async poll<Value>(

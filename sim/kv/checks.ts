@@ -13,6 +13,7 @@ import { LedgerChecks } from "./ledger-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { ProgramChecks } from "./program-checks.ts";
+import { TwoPhaseChecks } from "./two-phase-checks.ts";
 import { problemOfWrongClock } from "./wall-clocks.ts";
 
 export class KvChecks implements ApplicationChecks<KvOperation> {
@@ -24,6 +25,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #claims: ClaimChecks;
   readonly #programs: ProgramChecks;
   readonly #ledger: LedgerChecks;
+  readonly #twoPhase: TwoPhaseChecks;
   readonly #hasSimilarClocks: boolean;
   readonly #wrongUntilUs: number;
 
@@ -38,6 +40,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#claims = new ClaimChecks(ghost, this.#machines);
     this.#programs = new ProgramChecks(ghost, this.#machines, hasSimilarClocks);
     this.#ledger = new LedgerChecks(ghost, this.#machines);
+    this.#twoPhase = new TwoPhaseChecks(ghost, this.#machines);
     this.#hasSimilarClocks = hasSimilarClocks;
   }
 
@@ -48,6 +51,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   onCommit(): void {
     this.#clients.onCommit();
     this.#ledger.onCommit();
+    this.#twoPhase.onCommit();
     if (this.#hasSimilarClocks) this.#leases.onCommit();
     const { golden } = this.#ghost;
     const last = golden.at(golden.lastIndex);
@@ -76,6 +80,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#programs.onReturn(operation);
     this.#claims.onReturn(operation);
     this.#ledger.onReturn(operation);
+    this.#twoPhase.onReturn(operation);
     if (this.#hasSimilarClocks) this.#jobs.checkClaim(operation);
   }
 

@@ -29,10 +29,12 @@ export function partsOf(command: KvCommand | undefined): readonly KvCommand[] {
   return command === undefined ? [] : [command];
 }
 
-/** The texts that a command writes. Each text is written by only one operation. */
+/** The texts that a command writes. Each text is written by only one operation, except in the keys of the library itself. */
 export function textsWrittenBy(command: KvCommand | undefined): readonly string[] {
   return partsOf(command).flatMap((part) =>
-    "value" in part && typeof part.value === "string" ? part.value : [],
+    "value" in part && typeof part.value === "string" && !part.key.startsWith("_")
+      ? part.value
+      : [],
   );
 }
 

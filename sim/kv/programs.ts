@@ -9,6 +9,7 @@ import { ledger } from "./ledger-program.ts";
 import { elect, lock } from "./lock-programs.ts";
 import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
+import { twoPhase } from "./two-phase-program.ts";
 import { work } from "./worker-program.ts";
 import { pause } from "../../src/util/scope.ts";
 
@@ -26,6 +27,7 @@ export const PROGRAMS: Readonly<Record<ProgramType, Program>> = {
   elect,
   register,
   ledger,
+  "two-phase": twoPhase,
 };
 
 /** The error with which the function of a transaction gives up. */

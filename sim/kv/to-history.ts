@@ -47,7 +47,7 @@ export function goldenCommand(
   command: KvCommand | undefined,
 ): GoldenCommand | undefined {
   const key = command !== undefined && "key" in command ? command.key : undefined;
-  // The keys of elections and services begin with an underscore.
+  // The keys of elections, services and two-phase commit begin with an underscore.
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) || key.startsWith("_") || key.startsWith(LEDGER_PREFIX));
@@ -66,6 +66,7 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
     case "elect":
     case "register":
     case "ledger":
+    case "two-phase":
       return undefined;
     case "get":
       return { op: "get", key };

@@ -18,7 +18,7 @@ export interface Change {
 export interface Mutant {
   /**
    * Id of the bug. The letter stands for its area: E elections, R replication, N snapshots, D reads, M membership, C
-   * clients, T storage, J the files of the log, K leases, locks, watches and queues of the store.
+   * clients, T storage, J the files of the log, K leases, locks, watches and queues of the store, X two-phase commit.
    */
   readonly id: string;
   /** A sentence that describes the bug. */

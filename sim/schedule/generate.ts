@@ -83,7 +83,10 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
       ),
     ),
   );
-  const operations = withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), withoutLedgers));
+  const operations = withTwoPhase(
+    rng("two-phase"),
+    withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), withoutLedgers)),
+  );
   const state = drawState(rng("state"), profile, nodes);
   // With a state on disk, a member's own snapshots have no chunks.
   const hasLongSnapshots =
@@ -314,7 +317,7 @@ function withPrograms(
   rng: Rng,
   operations: readonly PlannedOperation[],
 ): readonly PlannedOperation[] {
-  const once = PROGRAM_TYPES.filter((type) => type !== "ledger");
+  const once = PROGRAM_TYPES.filter((type) => type !== "ledger" && type !== "two-phase");
   const types = rng.shuffled([...once, "lock", "work"] as const);
   let groups = 0;
   let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];
@@ -353,6 +356,23 @@ function withLedgers(
   });
   const chosen = new Set(groups.flat());
   return operations.map((each) => (chosen.has(each) ? { ...each, type: "ledger" } : each));
+}
+
+/** Replaces a few reads by programs of two-phase commit, in a third of the seeds. Coordinators start together with processes that only recover. */
+function withTwoPhase(
+  rng: Rng,
+  operations: readonly PlannedOperation[],
+): readonly PlannedOperation[] {
+  if (!rng.chance(333_333)) return operations;
+  const reads = operations.filter(({ type }) => type === "get");
+  const programs = new Map<PlannedOperation, PlannedOperation>();
+  for (let groups = rng.between(1, 3); groups > 0; groups -= 1) {
+    const group = reads.splice(rng.below(reads.length), rng.between(2, 4));
+    const atMs = group[0]?.atMs ?? 0;
+    for (const [key, read] of group.entries())
+      programs.set(read, { ...read, type: "two-phase", key, atMs });
+  }
+  return operations.map((each) => programs.get(each) ?? each);
 }
 
 /** Adds further puts to some puts, in half of the seeds. Some have the same key, and some give up before the others. */

@@ -178,6 +178,8 @@ export const OPERATION_TYPES = [
   "register",
   /** A program that calls the commands and queries of a machine, and writes its keys directly. */
   "ledger",
+  /** A program that changes two databases with two-phase commit. With the key 0, it only runs recovery. */
+  "two-phase",
 ] as const;
 export type OperationType = (typeof OPERATION_TYPES)[number];
 
@@ -191,6 +193,7 @@ export const PROGRAM_TYPES = [
   "elect",
   "register",
   "ledger",
+  "two-phase",
 ] as const;
 export type ProgramType = (typeof PROGRAM_TYPES)[number];
 
