@@ -1,10 +1,10 @@
-// Runs a job once per minute, however many processes run this program. It needs a cluster: npm start
+// Runs a job once per minute, however many processes run this program. It needs a cluster: npx quorate start
 // Run it in several terminals: node examples/cron.mjs
 
 import { setTimeout } from "node:timers/promises";
 import { KvClient } from "quorate/kv";
 
-const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npm start"
+const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
 const stopping = new AbortController();
 process.once("SIGINT", () => stopping.abort());

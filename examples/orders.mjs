@@ -1,11 +1,11 @@
-// An order service with a queue for each effect of an order. It needs a cluster: npm start
+// An order service with a queue for each effect of an order. It needs a cluster: npx quorate start
 // Run workers: node examples/orders.mjs
 // Run workers, and place order 7: node examples/orders.mjs 7
 
 import { setTimeout } from "node:timers/promises";
 import { KvClient } from "quorate/kv";
 
-const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npm start"
+const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
 const stopping = new AbortController();
 process.once("SIGINT", () => stopping.abort());

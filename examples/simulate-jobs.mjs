@@ -1,5 +1,5 @@
 // Tests the handler of a queue in simulated clusters. It fails on purpose, because the handler can charge a customer twice.
-// Then the simulator searches the shortest run that shows this, which takes about half a minute.
+// Then the simulator searches the shortest run that shows this, which takes a while.
 // Run it: node examples/simulate-jobs.mjs
 
 import { simulate } from "quorate/sim";

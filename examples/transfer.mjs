@@ -1,4 +1,4 @@
-// Moves money between two PostgreSQL databases. It needs a cluster (npm start), and their URLs in EAST and WEST: see docs/two-phase.md.
+// Moves money between two PostgreSQL databases. It needs a cluster (npx quorate start), and their URLs in EAST and WEST: see docs/two-phase.md.
 // Move 500 cents: node examples/transfer.mjs 500
 // Only finish the transfers of other processes, until you press Ctrl-C: node examples/transfer.mjs
 
@@ -6,7 +6,7 @@ import { Pool } from "pg";
 import { isRaftError } from "quorate";
 import { KvClient, postgresSource } from "quorate/kv";
 
-const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npm start"
+const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
 const east = new Pool({ connectionString: process.env.EAST, connectionTimeoutMillis: 5_000 });
 const west = new Pool({ connectionString: process.env.WEST, connectionTimeoutMillis: 5_000 });

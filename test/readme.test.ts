@@ -81,6 +81,16 @@ test("the first program of the README consists of the two files of its example, 
   expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
 });
 
+test("the table of speed in the README has the figures of the benchmark", () => {
+  const rowsIn = (text: string): readonly string[] =>
+    [...text.matchAll(/^\|(.*?)\|(.*?)\|(.*?)\|/gm)]
+      .map(([, ...cells]) => cells.join(" | ").replaceAll(/ +/g, " ").trim())
+      .filter((row) => !row.includes("--"));
+  const rows = rowsIn(readme);
+  expect(rows.length).toBeGreaterThan(3);
+  expect(rowsIn(textOf("docs/benchmark.md"))).toEqual(expect.arrayContaining([...rows]));
+});
+
 /** Returns a new folder for the data of a program. */
 function workingFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "quorate-readme-"));
@@ -93,8 +103,8 @@ async function outputOfFile(path: string, cwd = workingFolder()): Promise<string
   return (await promisify(execFile)(process.execPath, [join(root, path)], { cwd })).stdout;
 }
 
-test("the example of a counter prints what the README says, and continues after a restart", async () => {
-  const [, output = ""] = /^```\n(entry .*\n)```/m.exec(readme) ?? [];
+test("the example of a counter prints what its guide says, and continues after a restart", async () => {
+  const [, output = ""] = /^```\n(entry .*\n)```/m.exec(machines) ?? [];
   const folder = workingFolder();
   const first = await outputOfFile("examples/counter.mjs", folder);
   expect(first.replace(/\d+/, "0")).toBe(output.replace(/\d+/, "0"));
