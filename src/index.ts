@@ -13,7 +13,7 @@ export type { Clock, Timer } from "./interfaces/clock.ts";
 export { silentLogger } from "./interfaces/logger.ts";
 export type { Logger } from "./interfaces/logger.ts";
 export { RaftNode } from "./node/node.ts";
-export type { CallOptions, ChangeOptions, ReadOptions } from "./node/call.ts";
+export type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./node/call.ts";
 export type { RaftNodeEvents } from "./node/events.ts";
 export type {
   MemberChange,

@@ -58,7 +58,7 @@ export const encoded = (opened: OpenedStorage) => raft(opened).takeReady().write
 export const member = MemberClient.connect("a:1", { timeoutMs: undefined });
 export const backups = [member.backup(), readBackup("file")] as const;
 export const logs = [readLog("data", { from: undefined, limit: 1 }), verifyLog("data")] as const;
-export const survivor = Survivor.open(storage, { clusterId: "c", name: "a", stateMachine: "m" });
+export const survivor = Survivor.open(storage, { clusterId: "c", id: "a", stateMachine: "m" });
 export const metrics = new Metrics();
 export const turn = (event: MonitoringEvents["quorate:turn"]) => event.role;
 export const message = decodeMessage(new Uint8Array());

@@ -5,7 +5,7 @@ def expire(*_): raise TimeoutError("the job has taken too long")
 
 def attempt(handler, job):
     try:
-        signal.setitimer(signal.ITIMER_REAL, job.get("timeoutMs", 0) / 1000)
+        signal.setitimer(signal.ITIMER_REAL, job.get("attemptTimeoutMs", 0) / 1000)
         return {"type": "done", "claim": job["claim"], "operations": handler(job) or []}
     except Exception as error:
         return {"type": "failed", "claim": job["claim"], "reason": repr(error)}

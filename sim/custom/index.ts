@@ -21,4 +21,4 @@ export type {
   SimulationSummary,
 } from "./options.ts";
 export { simulate } from "./simulate.ts";
-export type { FaultProfile as Profile } from "../schedule/schedule.ts";
+export type { FaultProfile } from "../schedule/schedule.ts";

@@ -1,6 +1,6 @@
 /** The options and results of `simulate`, and the validation of options. */
 
-import type { ReadOptions } from "../../src/node/call.ts";
+import type { NodeReadOptions } from "../../src/node/call.ts";
 import type {
   AnswerOf,
   Answered,
@@ -78,7 +78,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    */
   readonly seed?: number | undefined;
   /** Number of members: 1 to 7. By default each seed chooses it. */
-  readonly nodes?: number | undefined;
+  readonly members?: number | undefined;
   /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
   readonly profile?: FaultProfile | undefined;
   /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
@@ -115,7 +115,7 @@ export interface SimulatedClient<Machine extends StateMachine, Model = undefined
   readonly propose: (command: Uint8Array) => Promise<Applied<ResultOf<Machine>>>;
   /** Like `RaftNode.read`. The answers of linearizable reads are checked. */
   readonly read: (
-    ...asked: ReadArguments<QueryOf<Machine>, Pick<ReadOptions, "consistency">>
+    ...asked: ReadArguments<QueryOf<Machine>, Pick<NodeReadOptions, "consistency">>
   ) => Promise<Answered<AnswerOf<Machine>>>;
   /** Resolves after this number of simulated milliseconds, at least 0. */
   readonly sleep: (ms: number) => Promise<void>;
@@ -200,7 +200,7 @@ const rules: Rules<keyof CustomOptions> = {
   digest: anyFunction,
   runs: integer(1, 1_000_000),
   seed: integer(0),
-  nodes: integer(1, 7),
+  members: integer(1, 7),
   profile: oneOf(...PROFILES.filter((name) => name !== "raft")),
   durationMs: integer(100, 3_600_000),
   callsPerSecond: integer(1, 1000),
@@ -233,7 +233,7 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
   if (!isForStore) checkMachine(options.machine());
-  const { seed, runs = seed === undefined ? 20 : 1, nodes, profile = "default" } = options;
+  const { seed, runs = seed === undefined ? 20 : 1, members: nodes, profile = "default" } = options;
   const { durationMs = 3000, callsPerSecond = isForStore ? 10 : 50, shrinkRuns = 200 } = options;
   return {
     firstSeed: isReplay ? Number(seedVariable) : (seed ?? 1),

@@ -1,7 +1,7 @@
 /** Runs the user's workload: one call for each planned operation of the schedule, each with its own random numbers. */
 
 import { addressOf } from "../schedule/schedule.ts";
-import type { ReadOptions } from "../../src/node/call.ts";
+import type { NodeReadOptions } from "../../src/node/call.ts";
 import type { Answered, Applied } from "../../src/interfaces/results.ts";
 import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { isRaftError, RaftError } from "../../src/errors.ts";
@@ -151,7 +151,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
   async #read(
     call: Call,
     query: unknown,
-    { consistency = "linearizable" }: ReadOptions = {},
+    { consistency = "linearizable" }: NodeReadOptions = {},
   ): Promise<Answered<unknown>> {
     const { index, value: answer } = await this.#request(call, {
       type: "read",

@@ -3,7 +3,7 @@
  * returns the same promises as the client.
  */
 
-import type { CallOptions, ReadCallOptions } from "../../src/client/options.ts";
+import type { CallOptions, ReadOptions } from "../../src/client/options.ts";
 import { isRaftError } from "../../src/errors.ts";
 import type { KvClient } from "../../src/kv/client/client.ts";
 import type { KvRead } from "../../src/kv/client/calls.ts";
@@ -39,7 +39,7 @@ export class RecordedClient {
     this.#recorder = recorder;
   }
 
-  async get(key: string, options: ReadCallOptions = {}): Promise<KvRead> {
+  async get(key: string, options: ReadOptions = {}): Promise<KvRead> {
     const call: Call = { op: "get", key, consistency: consistencyOf(options) };
     return this.#record(call, () => this.#client.get(key, options), resultOfRead);
   }
@@ -86,7 +86,7 @@ export class RecordedClient {
   async range(
     keys: readonly string[],
     range: RangeOptions,
-    options: ReadCallOptions = {},
+    options: ReadOptions = {},
   ): Promise<KvRange> {
     const consistency = consistencyOf(options);
     const reads = keys.map((key) => ({
@@ -160,6 +160,6 @@ function optionalValueOf(value: KvValue | undefined): HistoryValue | undefined {
 }
 
 /** A lease read must be as current as a linearizable one. */
-function consistencyOf({ consistency }: ReadCallOptions): "linearizable" | "local" | undefined {
+function consistencyOf({ consistency }: ReadOptions): "linearizable" | "local" | undefined {
   return consistency === "lease" ? "linearizable" : consistency;
 }

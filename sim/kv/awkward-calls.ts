@@ -6,7 +6,7 @@
 
 import { Calls } from "../../src/client/calls.ts";
 import type { Accept } from "../../src/client/calls.ts";
-import type { ClientOptions, ReadCallOptions } from "../../src/client/options.ts";
+import type { ClientOptions, ReadOptions } from "../../src/client/options.ts";
 import { RaftError } from "../../src/errors.ts";
 import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
 import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
@@ -60,7 +60,7 @@ export class AwkwardCalls extends Calls {
   override read<Value>(
     query: unknown,
     accept: Accept<Value>,
-    options?: ReadCallOptions,
+    options?: ReadOptions,
   ): Promise<Value> {
     const mayLag = typeof query === "string" && options?.consistency === "local";
     const isStale = mayLag && this.#rng.chance(300_000);
@@ -70,7 +70,7 @@ export class AwkwardCalls extends Calls {
   override async poll<Value>(
     fields: unknown,
     accept: Accept<Value>,
-    options: ReadCallOptions,
+    options: ReadOptions,
     timeline?: string,
   ): Promise<Value> {
     const rng = this.#rng;

@@ -11,7 +11,7 @@ import { readOf } from "../../src/kv/protocol/machine-calls.ts";
 import type { CallResult } from "../../src/kv/protocol/machine-calls.ts";
 import type {
   KvOperationResult,
-  KvTransactionResult,
+  TransactionResult,
   OperationResult,
   VersionedValue,
 } from "../../src/kv/protocol/results.ts";
@@ -277,7 +277,7 @@ export class StoreModel {
     return this.jobs.end(worker, end, refusal, moment);
   }
 
-  #transaction(command: TransactionCommand, moment: Moment): KvTransactionResult {
+  #transaction(command: TransactionCommand, moment: Moment): TransactionResult {
     const before = command.when.map(({ key }) => this.at(key, moment.index));
     const failedAt = command.when.findIndex(({ expected }, at) => !meets(expected, before[at]));
     const branch = failedAt === -1 ? "then" : "else";

@@ -17,7 +17,7 @@ const TIMED_OUT_MS = 3200;
 const GRACE_MS = 3500;
 
 const CALL = { timeoutMs: 2000 };
-const SETTINGS = { maxAttempts: 2, backoff: { baseMs: 50, maxMs: 50 }, timeoutMs: 300 };
+const SETTINGS = { maxAttempts: 2, backoff: { baseMs: 50, maxMs: 50 }, attemptTimeoutMs: 300 };
 const IDS = ["a", "b", "c", "d"];
 
 /** A job without a key blocks. */

@@ -11,9 +11,9 @@ import type { Mutant } from "./mutant.ts";
 /** The sets of bounds. Events that a set does not mention are those of `DEFAULT_BOUNDS`: two elections and nothing else. */
 const BOUNDS: readonly (readonly string[])[] = [
   ["--proposals", "1"],
-  ["--heartbeats", "2"],
+  ["--heartbeat-intervals", "2"],
   ["--crashes", "1", "--slow-writes", "1"],
-  ["--timeouts", "1", "--proposals", "1", "--heartbeats", "1", "--snapshots", "1"],
+  ["--timeouts", "1", "--proposals", "1", "--heartbeat-intervals", "1", "--snapshots", "1"],
   ["--pre-vote"],
   ["--proposals", "1", "--timeouts", "3"],
   ["--nodes", "4"],

@@ -6,5 +6,4 @@ export { readLog, verifyLog } from "./log.ts";
 export type { DescribedEntry, LogContent, LogRange, LogVerdict } from "./log.ts";
 export type { Damage } from "../storage/log/inspection.ts";
 export { foundCluster, Survivor } from "./recovery.ts";
-export type { SurvivorIdentity } from "./recovery.ts";
-export type { Founder } from "../node/members/recovery.ts";
+export type { Founder, SurvivorIdentity } from "./recovery.ts";

@@ -5,8 +5,17 @@ import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts
 import type { OpenedStorage, Storage } from "../interfaces/storage.ts";
 import { idOf } from "../node/members/members.ts";
 import { foundFrom, mostRecent, mostRecentCopy, stateAtEnd } from "../node/members/recovery.ts";
-import type { Founder } from "../node/members/recovery.ts";
 import { randomId, systemRandom } from "../util/random.ts";
+
+/** The first member of a new cluster. */
+export interface Founder {
+  /** The option `clusterId` of the member, which is "quorate" by default. */
+  readonly clusterId: string;
+  /** The option `id` of the member. */
+  readonly id: string;
+  /** `host:port` at which members and clients reach it. */
+  readonly address: string;
+}
 
 /**
  * Writes a state, such as that of `readBackup`, to an empty storage and closes the storage. A node that is started with it is the only
@@ -15,9 +24,10 @@ import { randomId, systemRandom } from "../util/random.ts";
  */
 export async function foundCluster(
   storage: Storage,
-  founder: Founder,
+  { id, ...others }: Founder,
   state: CapturedState,
 ): Promise<void> {
+  const founder = { ...others, name: id };
   await foundFrom(storage, founder, state, { wallTime: Date.now(), random: systemRandom });
 }
 
@@ -30,14 +40,15 @@ export interface SurvivorIdentity extends Omit<Founder, "address"> {
 /** The opened storage of a stopped member whose cluster has lost its majority. */
 export class Survivor {
   /** The id of the member. */
-  readonly name: string;
+  readonly id: string;
   readonly #clusterId: string;
   readonly #storage: Storage;
   readonly #opened: OpenedStorage;
 
   /** Opens the storage. Rejects like `Storage.open`, for example with `RAFT_LOCKED` if the member still runs. */
   static async open(storage: Storage, identity: SurvivorIdentity): Promise<Survivor> {
-    const opened = await storage.open({ ...identity, newStoreId: randomId(systemRandom) });
+    const { id: name, ...others } = identity;
+    const opened = await storage.open({ ...others, name, newStoreId: randomId(systemRandom) });
     return new Survivor(storage, identity, opened);
   }
 
@@ -49,7 +60,7 @@ export class Survivor {
   static mostRecent(survivors: readonly Survivor[], lost: readonly string[] | "all"): Survivor {
     const all = survivors.map((survivor) => ({
       survivor,
-      id: survivor.#id,
+      id: survivor.#nodeId,
       state: survivor.#opened.state,
     }));
     return (lost === "all" ? mostRecentCopy(all) : mostRecent(all, lost)).survivor;
@@ -57,10 +68,10 @@ export class Survivor {
 
   private constructor(
     storage: Storage,
-    { clusterId, name }: SurvivorIdentity,
+    { clusterId, id }: SurvivorIdentity,
     opened: OpenedStorage,
   ) {
-    this.name = name;
+    this.id = id;
     this.#clusterId = clusterId;
     this.#storage = storage;
     this.#opened = opened;
@@ -74,15 +85,11 @@ export class Survivor {
   async recoverTo(target: Storage, machine: StateMachine): Promise<void> {
     const { state, storeId } = this.#opened;
     const members = state.configurations.flatMap(({ configuration }) => membersOf(configuration));
-    const address = members.findLast(({ id }) => id === this.#id)?.address ?? "";
+    const address = members.findLast(({ id }) => id === this.#nodeId)?.address ?? "";
     const stateIndex = (await machine.durable?.open(storeId)) ?? 0;
     try {
       const captured = await stateAtEnd(this.#storage, state, machine, stateIndex);
-      await foundCluster(
-        target,
-        { clusterId: this.#clusterId, name: this.name, address },
-        captured,
-      );
+      await foundCluster(target, { clusterId: this.#clusterId, id: this.id, address }, captured);
     } finally {
       await machine.durable?.close();
     }
@@ -93,7 +100,7 @@ export class Survivor {
     await this.#storage.close();
   }
 
-  get #id(): string {
-    return idOf(this.name, this.#opened.storeId);
+  get #nodeId(): string {
+    return idOf(this.id, this.#opened.storeId);
   }
 }

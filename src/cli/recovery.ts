@@ -40,7 +40,7 @@ export async function* recoverFolders({
       // Its files are moved next.
       await source.close();
     });
-    return { name: source.name, path };
+    return { name: source.id, path };
   } finally {
     for (const survivor of opened.keys()) await survivor.close();
   }
@@ -50,7 +50,11 @@ async function openFolder({ name, path }: MemberFolder, clusterId: string): Prom
   if (!hasData(path))
     throw new RaftError("RAFT_RECOVERY_REFUSED", `${path} contains no data of a member`);
   try {
-    return await Survivor.open(fileStorage(path), { clusterId, name, stateMachine: STORE_NAME });
+    return await Survivor.open(fileStorage(path), {
+      clusterId,
+      id: name,
+      stateMachine: STORE_NAME,
+    });
   } catch (error) {
     if (isRaftError(error, "RAFT_LOCKED")) {
       const text = `${path} is in use: stop ${name} first`;

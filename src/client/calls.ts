@@ -13,7 +13,7 @@ import { KnownCluster } from "./known-cluster.ts";
 import { ReadRequest, WriteRequest } from "./operation.ts";
 import type { OperationRequest, WriteConditions } from "./operation.ts";
 import { clientSettingsOf } from "./options.ts";
-import type { CallOptions, ClientSettings, ConnectOptions, ReadCallOptions } from "./options.ts";
+import type { CallOptions, ClientSettings, ConnectOptions, ReadOptions } from "./options.ts";
 import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
 import { MAX_QUERY_BYTES } from "../protocol/requests.ts";
 
@@ -25,7 +25,7 @@ export type Accept<Value> = (index: LogIndex, value: unknown) => Value | Promise
 
 export const callRules: Rules<keyof CallOptions> = { signal: abortSignal, timeoutMs: milliseconds };
 const READ_TYPES = { linearizable: "read", lease: "lease-read", local: "local-read" } as const;
-export const readRules: Rules<keyof ReadCallOptions> = {
+export const readRules: Rules<keyof ReadOptions> = {
   ...callRules,
   consistency: oneOf(...Object.keys(READ_TYPES)),
 };
@@ -86,7 +86,7 @@ export class Calls {
   read<Value>(
     query: unknown,
     accept: Accept<Value>,
-    options: ReadCallOptions = NO_OPTIONS,
+    options: ReadOptions = NO_OPTIONS,
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? "linearizable"];
@@ -103,7 +103,7 @@ export class Calls {
   poll<Value>(
     query: unknown,
     accept: Accept<Value>,
-    { signal, timeoutMs = Infinity, consistency = "linearizable" }: ReadCallOptions,
+    { signal, timeoutMs = Infinity, consistency = "linearizable" }: ReadOptions,
     timeline?: string,
   ): Promise<Value> {
     const request = new ReadRequest(READ_TYPES[consistency], queryBytes(query), true, timeline);

@@ -25,7 +25,7 @@ import { Calls } from "./calls.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
 import type { MemberRequest } from "../protocol/requests.ts";
-import type { CallOptions, ConnectOptions, ReadCallOptions } from "./options.ts";
+import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
 import { membersFrom, statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 
@@ -114,9 +114,9 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * 8 MiB.
    */
   read(
-    ...asked: ReadArguments<QueryOf<Machine>, ReadCallOptions>
+    ...asked: ReadArguments<QueryOf<Machine>, ReadOptions>
   ): Promise<Answered<AnswerOf<Machine>>> {
-    const [query, options] = asked as [query?: unknown, options?: ReadCallOptions];
+    const [query, options] = asked as [query?: unknown, options?: ReadOptions];
     return orReject(() => this.#calls.read(query, acceptAnswer<AnswerOf<Machine>>, options));
   }
 

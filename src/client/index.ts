@@ -4,7 +4,7 @@ export { RaftClient } from "./client.ts";
 export { MemberClient } from "./member-client.ts";
 export type { MemberClientOptions } from "./member-client.ts";
 export type { CapturedState } from "../interfaces/state-machine.ts";
-export type { CallOptions, ClientOptions, ReadCallOptions } from "./options.ts";
+export type { CallOptions, ClientOptions, ReadOptions } from "./options.ts";
 export type { RemoteStatus, Traffic } from "../protocol/status.ts";
 export type {
   MemberChange,

@@ -83,7 +83,7 @@ export interface CallOptions {
 }
 
 /** Options for a single read. */
-export interface ReadCallOptions extends CallOptions {
+export interface ReadOptions extends CallOptions {
   /**
    * `"linearizable"` (default): the result reflects every command that was answered before the call.
    *

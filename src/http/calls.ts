@@ -122,6 +122,7 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
         const all = jobs.map((job) => ({
           ...job,
           data: dataIn(job.data),
+          attemptTimeoutMs: job.timeoutMs,
           idempotencyKey: uuidOf(job.identity),
         }));
         return { jobs: all, after: last.claim };

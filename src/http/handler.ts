@@ -27,7 +27,7 @@ export interface HttpOptions {
   /** Callers must send it as `Authorization: Bearer TOKEN`, and may then make all calls. It has at least 16 characters of ASCII, without spaces. */
   readonly token?: string | undefined;
   /** Without a token: the names in `Host` that are accepted in addition to `localhost` and IP addresses. They have no port. */
-  readonly hosts?: readonly string[] | undefined;
+  readonly allowedHosts?: readonly string[] | undefined;
 }
 
 /** A request handler for `node:http`. */
@@ -43,7 +43,7 @@ export const httpRules: Rules<keyof HttpOptions> = {
     typeof value === "string" && /^[!-~]{16,}$/.test(value)
       ? NO_PROBLEMS
       : [`the ${name} must have at least 16 characters of ASCII, without spaces`],
-  hosts: listOf(
+  allowedHosts: listOf(
     "names",
     must(
       "a host name without a port",
@@ -113,13 +113,13 @@ export class Front {
   /** All callers of `/readyz` wait for the same read, because they need no token. */
   #ready: Promise<unknown> | undefined;
 
-  constructor(client: KvClient, { token, hosts = [] }: HttpOptions) {
+  constructor(client: KvClient, { token, allowedHosts = [] }: HttpOptions) {
     this.#client = client;
     this.#parts = partsOf(client);
     this.#store = storeCalls(this.#parts.calls, encodeAsApplication);
     this.#clock = this.#parts.calls.settings.clock;
     if (token !== undefined) this.setToken(token);
-    this.#hosts = hosts.map((name) => name.toLowerCase());
+    this.#hosts = allowedHosts.map((name) => name.toLowerCase());
     this.#closed = new Scope(this.#clock);
   }
 
@@ -170,7 +170,8 @@ export class Front {
       return refusal(401, "RAFT_FORBIDDEN", "send the token as Authorization: Bearer TOKEN");
     }
     if (hasOwnHost(request, this.#hosts)) return undefined;
-    const advice = "or start the server with a token, or allow the name (--allow-host, hosts)";
+    const advice =
+      "or start the server with a token, or allow the name (--allowed-hosts, allowedHosts)";
     return refusal(403, "RAFT_FORBIDDEN", `Host must be localhost or an IP address, ${advice}`);
   }
 

@@ -121,7 +121,7 @@ const claimedJob = {
   maxAttempts: count,
   idempotencyKey: string,
   key: maybe(id),
-  timeoutMs: maybe(count),
+  attemptTimeoutMs: maybe(count),
 };
 
 /** The path of a call is `/v1/NAME`. */

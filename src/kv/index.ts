@@ -10,7 +10,7 @@ export type { KvClientOptions } from "./client/client.ts";
 export type {
   KvIncrement,
   KvRange,
-  KvTransaction,
+  KvTransactionResult,
   KvWrite,
   IncrementOptions,
   PutOptions,
@@ -18,7 +18,7 @@ export type {
   WriteOptions,
 } from "./client/keys.ts";
 export type { KvRead } from "./client/calls.ts";
-export type { CallOptions, ClientOptions, ReadCallOptions } from "../client/options.ts";
+export type { CallOptions, ClientOptions, ReadOptions } from "../client/options.ts";
 export type { RemoteStatus } from "../protocol/status.ts";
 export type {
   MemberChange,
@@ -123,14 +123,12 @@ export type { KvService, PickOptions, ServiceInstance } from "./client/registry.
 
 export type {
   KvListedLock,
+  KvListedQueue,
   KvListedSchedule,
   ListLocksOptions,
   ListOptions,
 } from "./client/lists.ts";
-export type {
-  QueueStatus as KvListedQueue,
-  Subscription as KvListedSubscription,
-} from "./protocol/jobs.ts";
+export type { Subscription as KvListedSubscription } from "./protocol/jobs.ts";
 export type { KvListedLease } from "./protocol/leases.ts";
 
 export { STORE_NAME } from "./protocol/commands.ts";

@@ -1,6 +1,6 @@
 /** The metrics of queues, which are not made from events, but read from the store. */
 
-import type { KvListedQueue } from "../kv/index.ts";
+import type { QueueStatus } from "../kv/protocol/jobs.ts";
 import { Metric } from "./prometheus.ts";
 import type { RaftNode } from "../node/node.ts";
 
@@ -17,7 +17,7 @@ export async function queueMetrics(member: Pick<RaftNode, "status" | "read">): P
   if (member.status().role !== "leader") return "";
   const query = { type: "queues", after: undefined, limit: MAX_QUEUES } as const;
   const { answer } = await member.read(query, { consistency: "local" });
-  const { queues } = answer as { readonly queues: readonly KvListedQueue[] };
+  const { queues } = answer as { readonly queues: readonly QueueStatus[] };
   const jobs = new Metric("gauge", "quorate_jobs", "Jobs of a queue that have not finished.");
   const finished = new Metric(
     "counter",

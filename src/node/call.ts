@@ -15,13 +15,13 @@ import type { Rules } from "../util/check-options.ts";
 import type { Consistency } from "./reads.ts";
 
 /** Options for a single call. */
-export interface CallOptions {
+export interface NodeCallOptions {
   /** Rejects the call with `RAFT_ABORTED`. A command that is already in the log can still take effect. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /** Options for a single change of the members. */
-export interface ChangeOptions extends CallOptions {
+export interface NodeChangeOptions extends NodeCallOptions {
   /**
    * Set this if you repeat a call whose outcome was `"unknown"`. If the change was cancelled in the meantime, the call rejects
    * with `RAFT_REPLACED` instead of starting it again. Default `false`.
@@ -30,7 +30,7 @@ export interface ChangeOptions extends CallOptions {
 }
 
 /** Options for a single read. */
-export interface ReadOptions extends CallOptions {
+export interface NodeReadOptions extends NodeCallOptions {
   /**
    * `"linearizable"` (default): the answer reflects every command that was acknowledged before the read began. The leader
    * first asks a majority.
@@ -46,9 +46,9 @@ export interface ReadOptions extends CallOptions {
 
 export const CONSISTENCIES: readonly Consistency[] = ["linearizable", "lease", "local"];
 
-export const callRules: Rules<keyof CallOptions> = { signal: abortSignal };
-export const changeRules: Rules<keyof ChangeOptions> = { ...callRules, repeated: trueOrFalse };
-export const readRules: Rules<keyof ReadOptions> = {
+export const callRules: Rules<keyof NodeCallOptions> = { signal: abortSignal };
+export const changeRules: Rules<keyof NodeChangeOptions> = { ...callRules, repeated: trueOrFalse };
+export const readRules: Rules<keyof NodeReadOptions> = {
   ...callRules,
   consistency: oneOf(...CONSISTENCIES),
 };

@@ -26,7 +26,7 @@ import {
   readRules,
   Waiters,
 } from "./call.ts";
-import type { CallOptions, ChangeOptions, ReadOptions } from "./call.ts";
+import type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./call.ts";
 import type { OpenedMember } from "./driver.ts";
 import { diagnosticsOf, HealthLog, statusOf } from "./status.ts";
 import type { Diagnostics, NodeStatus } from "./status.ts";
@@ -174,7 +174,7 @@ export class RaftNode<
    * `RAFT_STOPPED`, `RAFT_ABORTED`. If it is `"unknown"`, the command can still be applied: `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED`,
    * `RAFT_STOPPED`. If the node stops because of an error, calls reject with the code of that error and either outcome.
    */
-  propose(command: Command, options: CallOptions = {}): Promise<Applied<Result>> {
+  propose(command: Command, options: NodeCallOptions = {}): Promise<Applied<Result>> {
     return orReject(() => {
       checkOptions(options, callRules);
       let ticket = -1;
@@ -209,8 +209,8 @@ export class RaftNode<
    * for example during an election, `RAFT_QUERY_FAILED` if `query` throws, `RAFT_OVERLOADED`, `RAFT_ABORTED`, `RAFT_STOPPED`,
    * or with the code of the error that stops the node. A query that waits for a change lasts until `signal` aborts.
    */
-  read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answered<Answer>> {
-    const [query, options = {}] = asked as [query: Query, options?: ReadOptions];
+  read(...asked: ReadArguments<Query, NodeReadOptions>): Promise<Answered<Answer>> {
+    const [query, options = {}] = asked as [query: Query, options?: NodeReadOptions];
     return orReject(() => {
       checkOptions(options, readRules);
       const call = new Call<Answer>(options.signal, () => true);
@@ -276,7 +276,7 @@ export class RaftNode<
   }
 
   /** Resolves when a leader is known. Waits without a limit; rejects with `RAFT_ABORTED` or `RAFT_STOPPED`. */
-  waitForLeader(options: CallOptions = {}): Promise<LeaderHint> {
+  waitForLeader(options: NodeCallOptions = {}): Promise<LeaderHint> {
     return orReject(() => {
       checkOptions(options, callRules);
       return this.#waiters.until(options.signal, () => this.#driver.leaderHint);
@@ -287,7 +287,7 @@ export class RaftNode<
    * Resolves when this member belongs to a cluster and has applied everything that was committed when a leader answered its
    * question. For readiness checks, and before the next member is restarted. Waits and rejects like `waitForLeader`.
    */
-  ready(options: CallOptions = {}): Promise<void> {
+  ready(options: NodeCallOptions = {}): Promise<void> {
     return orReject(() => {
       checkOptions(options, callRules);
       return this.#handover.ready(options.signal);
@@ -295,7 +295,7 @@ export class RaftNode<
   }
 
   /** Resolves when this member has applied all entries up to `index`. Waits and rejects like `waitForLeader`. */
-  waitForApplied(index: LogIndex, options: CallOptions = {}): Promise<LogIndex> {
+  waitForApplied(index: LogIndex, options: NodeCallOptions = {}): Promise<LogIndex> {
     return orReject(() => {
       checkOptions(options, callRules);
       // The promise would never settle.
@@ -317,7 +317,7 @@ export class RaftNode<
    * `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE` if another member answers at an address, `RAFT_REPLACED` if the change is
    * cancelled, and with the outcome `"unknown"` with `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` or `RAFT_STOPPED`.
    */
-  changeMembers(change: MemberChange, options: ChangeOptions = {}): Promise<MembersChanged> {
+  changeMembers(change: MemberChange, options: NodeChangeOptions = {}): Promise<MembersChanged> {
     return orReject(() => {
       checkOptions(options, changeRules);
       return this.#membership.change(change, options.repeated === true, options.signal);
@@ -328,7 +328,7 @@ export class RaftNode<
    * Cancels the change of the members that is in progress. Resolves when the former members are committed again. Rejects like
    * `changeMembers`, and with `RAFT_INVALID_OPTION` if there is no such change.
    */
-  cancelMemberChange(options: CallOptions = {}): Promise<MembersChanged> {
+  cancelMemberChange(options: NodeCallOptions = {}): Promise<MembersChanged> {
     return orReject(() => {
       checkOptions(options, callRules);
       return this.#membership.cancel(options.signal);
@@ -340,7 +340,7 @@ export class RaftNode<
    * leads. Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_STOPPED`, `RAFT_ABORTED`, or with `RAFT_TRANSFER_FAILED`
    * if no voter takes over within two election timeouts. This member may then still lead.
    */
-  transferLeadership(target?: string, options: CallOptions = {}): Promise<void> {
+  transferLeadership(target?: string, options: NodeCallOptions = {}): Promise<void> {
     return orReject(() => {
       checkOptions(options, callRules);
       return this.#handover.transfer(target, options.signal);

@@ -17,7 +17,7 @@ import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 
-/** The kinds of reads, which `ReadOptions` describes. */
+/** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";
 
 /** Maximum number of queries that wait for a change. Clients may use only half of them. */

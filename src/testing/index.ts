@@ -10,4 +10,4 @@ export type { StorageFixture } from "./storage-conformance.ts";
 export { testCluster } from "./test-cluster.ts";
 export type { TestCluster, TestClusterOptions, TestInstance } from "./test-cluster.ts";
 export { transportConformance } from "./transport-conformance.ts";
-export type { TransportHarness } from "./transport-conformance.ts";
+export type { TransportFixture } from "./transport-conformance.ts";

@@ -15,14 +15,14 @@ import type { PeerIdentity, PeerMessage, PeerRefusal } from "../interfaces/trans
 import { assertRejects, casesOf, command, plain, snapshotAt } from "./conformance.ts";
 import type { ConformanceCase, Tests } from "./conformance.ts";
 import { Client, heartbeat, messagesOfEveryType, peerAt, World } from "./transport-world.ts";
-import type { Node, TransportHarness } from "./transport-world.ts";
+import type { Node, TransportFixture } from "./transport-world.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import { isRaftError } from "../errors.ts";
 
-export type { TransportHarness };
+export type { TransportFixture };
 
 /** Returns the cases. `open` creates the harness of a case, which closes everything that it opens. */
-export function transportConformance(open: () => TransportHarness): readonly ConformanceCase[] {
+export function transportConformance(open: () => TransportFixture): readonly ConformanceCase[] {
   return casesOf(
     "transport",
     { ...MESSAGE_TESTS, ...PEER_TESTS, ...CLIENT_TESTS },

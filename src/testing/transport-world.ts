@@ -19,7 +19,7 @@ import type {
 import { CONFIGURATION, command, EVERY_BYTE, reconfiguration, snapshotAt } from "./conformance.ts";
 
 /** Creates the transports and client links of one case. They share a network of their own. */
-export interface TransportHarness {
+export interface TransportFixture {
   /** The clock that the transports get. It must advance by itself. */
   readonly clock: Clock;
   /**
@@ -58,9 +58,9 @@ export class Node {
   servesClients = true;
   admit: (peer: PeerIdentity) => PeerRefusal | undefined = () => undefined;
   onFrame: (client: Client, frame: Uint8Array) => void = (client, frame) => client.send(frame);
-  readonly #harness: TransportHarness;
+  readonly #harness: TransportFixture;
 
-  constructor(harness: TransportHarness, id: string, address?: string) {
+  constructor(harness: TransportFixture, id: string, address?: string) {
     this.#harness = harness;
     this.id = id;
     this.name = id.slice(0, id.indexOf("/"));
@@ -161,10 +161,10 @@ export class Client implements ConnectionHandler {
 
 /** Everything that one case has opened, with helpers to open more and to wait for events. */
 export class World {
-  readonly harness: TransportHarness;
+  readonly harness: TransportFixture;
   readonly #opened: { close(): Promise<void> }[] = [];
 
-  constructor(harness: TransportHarness) {
+  constructor(harness: TransportFixture) {
     this.harness = harness;
   }
 

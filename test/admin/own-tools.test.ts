@@ -16,7 +16,7 @@ import { fileStorage } from "../../src/storage/index.ts";
 import { TcpTransport } from "../../src/transport/tcp.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 
-const IDENTITY = { clusterId: "quorate", name: "n1", stateMachine: "counter" };
+const IDENTITY = { clusterId: "quorate", id: "n1", stateMachine: "counter" };
 
 const apply = (state: { total: number }, add: number): number => (state.total += add);
 
@@ -48,7 +48,7 @@ test("a backup of a member becomes a new cluster, but never replaces the data in
   expect(await member.diagnostics()).toMatchObject({ status: { id: "n1" } });
   await writeBackup(file, { ...(await member.backup()), createdAt: Date.now() });
   await node.stop();
-  const founder = { clusterId: "quorate", name: "n1", address };
+  const founder = { clusterId: "quorate", id: "n1", address };
   const before = await readLog(old, { limit: 10 });
 
   await expect(

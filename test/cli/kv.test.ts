@@ -78,14 +78,16 @@ test("kv put stores a number with --number, and text without it", async () => {
   expect(await json("get", "neither")).toMatchObject({ value: null, modifiedIndex: null });
 });
 
-test("kv put stores JSON with --data, and get and cas use the same form", async () => {
-  await kv("put", "user", '{ "name": "Ann", "key": { "$bytes": "AQ==" } }', "--data");
+test("kv put stores JSON with --json-value, and get and cas use the same form", async () => {
+  await kv("put", "user", '{ "name": "Ann", "key": { "$bytes": "AQ==" } }', "--json-value");
   const text = '{"key":{"$bytes":"AQ=="},"name":"Ann"}';
   expect(await kv("get", "user")).toMatchObject({ stdout: `${text}\n` });
   expect(await json("get", "user")).toMatchObject({ value: JSON.parse(text) });
-  expect(await kv("cas", "user", "null", "--expect", text, "--data")).toMatchObject({ code: 0 });
+  expect(await kv("cas", "user", "null", "--expect", text, "--json-value")).toMatchObject({
+    code: 0,
+  });
   expect(await kv("get", "user")).toMatchObject({ code: 0, stdout: "null\n" });
-  expect(await kv("put", "user", "{", "--data")).toMatchObject({ code: 2 });
+  expect(await kv("put", "user", "{", "--json-value")).toMatchObject({ code: 2 });
 });
 
 test("kv cas writes only if the expectation holds, and otherwise prints the current value", async () => {
@@ -268,7 +270,13 @@ describe("quorate jobs", () => {
     ]);
     expect(code).toBe(0);
     expect(await jsonOfJobs("list")).toMatchObject([
-      { name: "idle", waiting: 1, backoff: { baseMs: 1000 }, timeoutMs: null, freeWorkers: 0 },
+      {
+        name: "idle",
+        waiting: 1,
+        backoff: { baseMs: 1000 },
+        attemptTimeoutMs: null,
+        freeWorkers: 0,
+      },
       { name: "paused", isPaused: true },
     ]);
   });

@@ -28,7 +28,12 @@ if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm r
 export const PATIENCE_MS = 20_000;
 
 /** Options of members that replace a dead leader quickly. */
-export const TIMING: readonly string[] = ["--election-timeout", "300", "--heartbeat", "50"];
+export const TIMING: readonly string[] = [
+  "--election-timeout",
+  "300",
+  "--heartbeat-interval",
+  "50",
+];
 
 /** The options in `TIMING`, and a check of all invariants after every step. */
 export const QUICK: readonly string[] = [...TIMING, "--check-invariants"];

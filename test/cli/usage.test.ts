@@ -131,8 +131,8 @@ describe("invalid arguments", () => {
       "RAFT_INVALID_OPTION: electionTimeoutMs must be at least 3 x heartbeatIntervalMs (150), not 100",
     ],
     ["an unknown action of members", ["members", "fly"], "the actions of members are add, remove"],
-    ["a new member without an address", ["members", "add", "n4"], "NAME=HOST:PORT with a port"],
-    ["a removal without a name", ["members", "remove"], "members remove takes NAME ..., got 0"],
+    ["a new member without an address", ["members", "add", "n4"], "ID=HOST:PORT with a port"],
+    ["a removal without a name", ["members", "remove"], "members remove takes ID ..., got 0"],
     [
       "a cancellation with a name",
       ["members", "cancel", "n4"],

@@ -7,7 +7,7 @@ import type { SimulateStoreOptions, StoreSeen } from "../../sim/custom/index.ts"
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import type { KvJob } from "../../src/kv/index.ts";
 
-const SHORT = { nodes: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };
+const SHORT = { members: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };
 
 const expiry = defineQueue<{ ticket: string }>("expiry");
 
@@ -97,7 +97,7 @@ test("the dates and random numbers of commands depend only on the seed", async (
 
   await simulate({
     ...SHORT,
-    nodes: 1,
+    members: 1,
     durationMs: 200,
     runs: 2,
     machines: [shop],
@@ -122,7 +122,7 @@ test("an error of a command that the workload does not catch is a violation", as
 
 test("the story of a violation shows the command that causes it, although that call has not returned", async () => {
   const error = await violationOf({
-    nodes: 1,
+    members: 1,
     profile: "calm",
     invariant: ({ tables }) => assert.equal(tables(shop).tickets.size, 0),
     workload: async ({ store }) =>

@@ -179,7 +179,7 @@ test("transaction functions that conflict all end without time passing", async (
 test("a handler that waits for a real timer does not time out, and has ended when advance resolves", async () => {
   await using db = await testCluster({ handlerWaitMs: MINUTE });
   const queue = db.queue("slow");
-  await queue.configure({ timeoutMs: 25 });
+  await queue.configure({ attemptTimeoutMs: 25 });
   void queue.work(async (job, tx) => {
     await realSleep(60);
     tx.put("attempt", job.attempt);
@@ -194,7 +194,7 @@ test("a handler that waits for a real timer does not time out, and has ended whe
 test("a handler that hangs times out during advance, and its job becomes a dead letter", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("stuck");
-  await queue.configure({ timeoutMs: MINUTE, maxAttempts: 2 });
+  await queue.configure({ attemptTimeoutMs: MINUTE, maxAttempts: 2 });
   void queue.work(() => new Promise(() => undefined));
   await queue.enqueue({});
 

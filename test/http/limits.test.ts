@@ -105,7 +105,7 @@ test("a renewal needs less than a second next to 1,000 polls and 100 slow connec
 });
 
 test("a request of a web page is refused and writes nothing (http rule 9)", async () => {
-  const { front, client } = await start({ hosts: ["Store.internal"] });
+  const { front, client } = await start({ allowedHosts: ["Store.internal"] });
   const statusWith = async (headers: Record<string, string>): Promise<number> =>
     (await front.post("keys/put", PUT, headers)).status;
 

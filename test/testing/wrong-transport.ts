@@ -4,7 +4,7 @@ import { expect } from "vitest";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
 import { transportConformance } from "../../src/testing/index.ts";
-import type { TransportHarness } from "../../src/testing/index.ts";
+import type { TransportFixture } from "../../src/testing/index.ts";
 import { MemoryNetwork, MemoryTransport } from "../../src/transport/memory.ts";
 import type { ClientLink } from "../../src/interfaces/transport.ts";
 import { failedCases } from "./support.ts";
@@ -40,7 +40,7 @@ function harnessOf(
   Transport: Implementation,
   clock: Clock,
   wrapLink: (link: ClientLink) => ClientLink = (link) => link,
-): TransportHarness {
+): TransportFixture {
   const network = new MemoryNetwork({ clock });
   let port = 0;
   return {
@@ -54,7 +54,7 @@ function harnessOf(
 
 async function failuresOf(
   caseName: string,
-  open: () => TransportHarness,
+  open: () => TransportFixture,
 ): Promise<readonly string[]> {
   const cases = transportConformance(open).filter((each) => each.name === caseName);
   expect(cases.map((each) => each.name)).toEqual([caseName]);

@@ -1,7 +1,7 @@
 import { describe, test } from "vitest";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import { transportConformance } from "../../src/testing/transport-conformance.ts";
-import type { TransportHarness } from "../../src/testing/transport-conformance.ts";
+import type { TransportFixture } from "../../src/testing/transport-conformance.ts";
 import { MemoryNetwork, MemoryTransport } from "../../src/transport/memory.ts";
 import {
   createSecret,
@@ -12,7 +12,7 @@ import {
 import type { Transport } from "../../src/interfaces/transport.ts";
 import { certificate } from "./fixtures.ts";
 
-function memory(): TransportHarness {
+function memory(): TransportFixture {
   const network = new MemoryNetwork({ clock: systemClock });
   let port = 0;
   return {
@@ -26,7 +26,7 @@ function memory(): TransportHarness {
 
 const secret = createSecret();
 
-function tcp(credentialsOf: (name: string) => Credentials): TransportHarness {
+function tcp(credentialsOf: (name: string) => Credentials): TransportFixture {
   return {
     clock: systemClock,
     transport: (name, address) => new TcpTransport({ listen: address, ...credentialsOf(name) }),

@@ -118,7 +118,7 @@ async function load(
         `--data must be an empty folder: ${folder} has data`,
       );
     }
-    const founder = { clusterId, name, address };
+    const founder = { clusterId, id: name, address };
     const steps = replaceData(folder, (place) =>
       foundCluster(fileStorage(place), founder, captured),
     );

@@ -40,7 +40,7 @@ SIGHUP makes it read the files of its secret, its token and its certificates aga
     .addOption(textOption("--https-key <FILE>", "its key, as PEM"))
     .addOption(
       textOption(
-        "--allow-host <LIST>",
+        "--allowed-hosts <LIST>",
         "without a token: names of this server, other than localhost",
       ),
     )
@@ -49,14 +49,15 @@ SIGHUP makes it read the files of its secret, its token and its certificates aga
     .option("--openapi", "only print the OpenAPI document of all calls")
     .action(async (flags) => {
       if (flags.openapi === true) return print(JSON.stringify(openApiDocument(), undefined, 2));
-      const { listen, tokenFile, httpsCert, httpsKey, allowHost, insecure } = flags;
+      const { listen, tokenFile, httpsCert, httpsKey, insecure } = flags;
       if ((httpsCert === undefined) !== (httpsKey === undefined))
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
       const { credentials: _, ...settings } = clientSettings(flags);
-      const hosts = allowHost === undefined ? undefined : itemsOf(allowHost);
+      const allowedHosts =
+        flags.allowedHosts === undefined ? undefined : itemsOf(flags.allowedHosts);
       await serve(
         settings,
-        { listen, insecure, hosts },
+        { listen, insecure, allowedHosts },
         {
           forCluster: () => asApplication(credentialsFrom(flags)),
           forCallers() {

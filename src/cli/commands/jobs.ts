@@ -88,16 +88,11 @@ async function list(client: KvClient, queue: string): Promise<Output> {
     return [name, stateOf(each), ...counts];
   });
   const text = rows.length === 0 ? "There are no queues." : tableWithHeadings(QUEUE_HEADINGS, rows);
-  const json = queues.map(({ baseMs, maxMs, rateLimit, timeoutMs, ...rest }) => {
-    const { keepJobs, keepBytes: bytes, keepMs: ageMs, ...each } = rest;
-    const limits = { rateLimit: rateLimit ?? null, timeoutMs: timeoutMs ?? null };
-    return {
-      ...each,
-      ...limits,
-      backoff: { baseMs, maxMs },
-      keep: { jobs: keepJobs, bytes, ageMs },
-    };
-  });
+  const json = queues.map((each) => ({
+    ...each,
+    rateLimit: each.rateLimit ?? null,
+    attemptTimeoutMs: each.attemptTimeoutMs ?? null,
+  }));
   return { text, json };
 }
 

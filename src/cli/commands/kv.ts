@@ -19,7 +19,7 @@ import { abortOn, print } from "../terminal.ts";
 /** Options of the actions that write a value. */
 interface WriteFlags {
   readonly number?: true;
-  readonly data?: true;
+  readonly jsonValue?: true;
   readonly ttl?: number;
   readonly delete?: true;
   readonly expect?: string;
@@ -29,7 +29,7 @@ interface WriteFlags {
 
 const LOCAL = "read what the responding member has applied, which may be out of date";
 const NUMBER = "the value is a number";
-const DATA = "the value is JSON: an object, an array, true, false or null";
+const JSON_VALUE = "the value is JSON: an object, an array, true, false or null";
 const TTL = "the key expires after this time in milliseconds; without it, the key is permanent";
 
 export function kv(command: Command): void {
@@ -49,7 +49,7 @@ find out whether the write was applied, it says so. Put a key or a value that be
     .command("put <KEY> <VALUE>")
     .description("set the value")
     .option("--number", NUMBER)
-    .option("--data", DATA)
+    .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) =>
       run(async (client) =>
@@ -72,7 +72,7 @@ find out whether the write was applied, it says so. Put a key or a value that be
     )
     .option("--delete", "remove the key instead of setting a VALUE")
     .option("--number", NUMBER)
-    .option("--data", DATA)
+    .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
   parent
@@ -208,7 +208,7 @@ function expectationFrom(options: WriteFlags): Expectation {
 }
 
 function valueFrom(text: string, options: WriteFlags): KvValue {
-  if (options.data === true) return dataFrom(text);
+  if (options.jsonValue === true) return dataFrom(text);
   if (options.number !== true) return text;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value))
@@ -227,7 +227,7 @@ function dataFrom(text: string): KvValue {
   try {
     return valueFromJson(text);
   } catch {
-    throw new UsageError(`with --data, the value must be JSON, got ${JSON.stringify(text)}`);
+    throw new UsageError(`with --json-value, the value must be JSON, got ${JSON.stringify(text)}`);
   }
 }
 
@@ -240,7 +240,7 @@ function textOf(value: KvValue): string {
   return typeof value === "string" ? value : valueToJson(value);
 }
 
-/** Converts a value to JSON. Bytes become `{"$bytes":"BASE64"}`, which `--data` accepts. */
+/** Converts a value to JSON. Bytes become `{"$bytes":"BASE64"}`, which `--json-value` accepts. */
 function jsonOf(value: KvValue): unknown {
   return JSON.parse(valueToJson(value));
 }

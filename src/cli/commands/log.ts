@@ -109,7 +109,7 @@ function adviceFor(name: string, failure: RaftError | undefined): readonly strin
     "",
     effect,
     "The data cannot be repaired. If a majority of the members still works, nothing is lost: delete this folder, start the",
-    `member again, and run "quorate members replace ${name || "NAME"}". Otherwise, see "quorate help recover".`,
+    `member again, and run "quorate members replace ${name || "ID"}". Otherwise, see "quorate help recover".`,
   ];
 }
 

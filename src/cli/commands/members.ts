@@ -49,7 +49,7 @@ passed, the exit code is 3 and the change continues. To wait for it, repeat the 
       explainTimeout,
     );
   parent
-    .command("add <NAME=HOST:PORT...>")
+    .command("add <ID=HOST:PORT...>")
     .description("add members, which run already: quorate node --join")
     .option(
       "--learner",
@@ -57,11 +57,11 @@ passed, the exit code is 3 and the change continues. To wait for it, repeat the 
     )
     .action((added, { learner = false }) => change((client) => add(client, added, learner)));
   parent
-    .command("remove <NAME...>")
+    .command("remove <ID...>")
     .description("remove members")
     .action((names) => change((client) => remove(client, names)));
   parent
-    .command("replace <NAME> [NAME=HOST:PORT]")
+    .command("replace <ID> [ID=HOST:PORT]")
     .description(
       "take back a member that has lost its data and runs again, or replace it by another one, which runs already",
     )
@@ -137,7 +137,7 @@ async function samePlace(
 function memberFrom(text: string): { readonly id: string; readonly address: string } {
   const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(text) ?? [];
   if (id !== undefined && (addressFrom(address)?.port ?? 0) > 0) return { id, address };
-  const expected = "NAME=HOST:PORT with a port from 1 to 65535";
+  const expected = "ID=HOST:PORT with a port from 1 to 65535";
   throw new UsageError(`a new member must be ${expected}, got ${JSON.stringify(text)}`);
 }
 

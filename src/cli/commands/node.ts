@@ -182,7 +182,7 @@ function withTuning(command: ReturnType<typeof withOptions>) {
     )
     .addOption(
       integerOption(
-        "--heartbeat <MS>",
+        "--heartbeat-interval <MS>",
         "interval between the leader's heartbeats",
         DURATION,
       ).default(50),
@@ -267,7 +267,7 @@ export function declareSettings(command: Command): () => NodeSettings {
         ...cluster,
         clusterId,
         electionTimeoutMs: flags.electionTimeout,
-        heartbeatIntervalMs: flags.heartbeat,
+        heartbeatIntervalMs: flags.heartbeatInterval,
         // Keeps a tenth of the entries in the log for members that are slightly behind.
         snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
         tuning: { invariants: flags.checkInvariants ? "all" : "cheap" },

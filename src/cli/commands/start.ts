@@ -36,7 +36,7 @@ interface StartFlags {
   readonly basePort: number;
   readonly verbose?: true;
   readonly electionTimeout?: number;
-  readonly heartbeat?: number;
+  readonly heartbeatInterval?: number;
 }
 
 export function start(command: Command): void {
@@ -64,16 +64,16 @@ The command prints a link to a page that shows the cluster. There you can also k
     )
     .option("--verbose", "show all log messages of the members, not only errors")
     .addOption(integerOption("--election-timeout <MS>", 'see "quorate help node"', DURATION))
-    .addOption(integerOption("--heartbeat <MS>", 'see "quorate help node"', DURATION))
+    .addOption(integerOption("--heartbeat-interval <MS>", 'see "quorate help node"', DURATION))
     .action(startCluster);
 }
 
 async function startCluster(flags: StartFlags): Promise<void> {
-  const { members: wanted, basePort, electionTimeout, heartbeat, verbose = false } = flags;
+  const { members: wanted, basePort, electionTimeout, heartbeatInterval, verbose = false } = flags;
   const folder = resolve(flags.data);
   const nodeArguments = [
     ...(electionTimeout === undefined ? [] : [`--election-timeout=${electionTimeout}`]),
-    ...(heartbeat === undefined ? [] : [`--heartbeat=${heartbeat}`]),
+    ...(heartbeatInterval === undefined ? [] : [`--heartbeat-interval=${heartbeatInterval}`]),
   ];
   const before = memberIds(MAX_MEMBERS).filter((id) => existsSync(join(folder, id)));
   const ids = memberIds(

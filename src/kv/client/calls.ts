@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../client/calls.ts";
 import type { Packer, WriteConditions } from "../../client/operation.ts";
-import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions, ReadOptions } from "../../client/options.ts";
 import { arrayFrom, detached } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
@@ -63,17 +63,17 @@ export interface StoreCalls {
   get<Value>(
     key: string,
     convert: (value: StoredValue) => Value,
-    options?: ReadCallOptions,
+    options?: ReadOptions,
   ): Promise<KvRead<Value>>;
   /** Sends any other query. */
   ask<Query extends Exclude<MachineQuery, { readonly type: "get" }>>(
     query: Query,
-    options?: ReadCallOptions,
+    options?: ReadOptions,
   ): Promise<Answered<AnswerTo<Query>>>;
   /** Sends a query that waits for a change. It has no time limit by default, and rejects with `RAFT_LOST` unless the cluster has this `timeline`. */
   wait<Query extends MachineQuery>(
     query: Query,
-    options: ReadCallOptions,
+    options: ReadOptions,
     timeline: string | undefined,
   ): Promise<Answered<AnswerTo<Query>>>;
 }

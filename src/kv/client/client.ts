@@ -2,7 +2,7 @@
 
 import { Calls } from "../../client/calls.ts";
 import { RaftClient } from "../../client/client.ts";
-import type { CallOptions, ClientOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions, ClientOptions, ReadOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import type { Logger } from "../../interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
@@ -11,7 +11,7 @@ import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
 import { orReject } from "../../util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
-import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
+import type { Subscription } from "../protocol/jobs.ts";
 import type { KvListedLease } from "../protocol/leases.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
@@ -48,7 +48,7 @@ import {
 import type {
   KvIncrement,
   KvRange,
-  KvTransaction,
+  KvTransactionResult,
   KvWrite,
   IncrementOptions,
   PutOptions,
@@ -58,7 +58,13 @@ import type {
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
 import type { GrantLeaseOptions, KvLease } from "./leases.ts";
 import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
-import type { KvListedLock, KvListedSchedule, ListLocksOptions, ListOptions } from "./lists.ts";
+import type {
+  KvListedLock,
+  KvListedQueue,
+  KvListedSchedule,
+  ListLocksOptions,
+  ListOptions,
+} from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient } from "./machines.ts";
@@ -160,7 +166,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the value of a key. */
-  get(key: string, options?: ReadCallOptions): Promise<KvRead> {
+  get(key: string, options?: ReadOptions): Promise<KvRead> {
     return this.#store.get(key, fromStored, options);
   }
 
@@ -168,7 +174,7 @@ export class KvClient implements AsyncDisposable {
    * Returns keys and their values in the order of the keys' UTF-16 code units. The result shows the store at a single
    * moment.
    */
-  async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange> {
+  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange> {
     const { index, answer } = await this.#store.ask(rangeQuery(range), options);
     return { index, entries: answer.entries.map(decoded), more: answer.more };
   }
@@ -268,7 +274,7 @@ export class KvClient implements AsyncDisposable {
    * The `status` is `"committed"` if all conditions held, and `"conflict"` if one did not and `else` was executed. It is `"aborted"` if
    * an operation failed; then nothing has changed. A transaction has at most 1,024 conditions and operations.
    */
-  transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransaction>;
+  transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransactionResult>;
   /**
    * Calls a function that reads and writes keys, and resolves with its result after the writes have taken effect together.
    *
@@ -341,7 +347,7 @@ export class KvClient implements AsyncDisposable {
    */
   use<Definition extends Machine>(
     machine: Definition,
-    options: ReadCallOptions = {},
+    options: ReadOptions = {},
   ): MachineClient<Definition> {
     return machineClient(this.#store, this.#ids, machine, options);
   }
@@ -512,7 +518,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the queues with their settings and the numbers of their jobs, in order of their names. */
-  listQueues(options: ListOptions = {}): Promise<readonly QueueStatus[]> {
+  listQueues(options: ListOptions = {}): Promise<readonly KvListedQueue[]> {
     return listQueues(this.#store, options);
   }
 

@@ -19,7 +19,7 @@ import type { Change, Condition, Expectation, Expiry, KvOperation } from "../pro
 import type {
   KvEntry,
   KvOperationResult,
-  KvTransactionResult,
+  TransactionResult,
   OperationResult,
   VersionedValue,
 } from "../protocol/results.ts";
@@ -74,7 +74,7 @@ export interface Transaction {
 }
 
 /** The result of `transaction`, if it was called with lists of operations. */
-export type KvTransaction = KvTransactionResult<KvValue> & {
+export type KvTransactionResult = TransactionResult<KvValue> & {
   /** Log index of the transaction. */
   readonly index: LogIndex;
 };
@@ -118,7 +118,10 @@ export function writeFrom(
 }
 
 /** Converts the result of a transaction. */
-export function transactionFrom({ index, result }: Applied<KvTransactionResult>): KvTransaction {
+export function transactionFrom({
+  index,
+  result,
+}: Applied<TransactionResult>): KvTransactionResult {
   if (result.status === "aborted") return { index, ...result, cause: resultFrom(result.cause) };
   const results = result.results.map(resultFrom);
   if (result.status === "committed") return { index, ...result, results };

@@ -1,10 +1,10 @@
 /** Lists queues, schedules, subscriptions, locks and leases. */
 
 import { readRules } from "../../client/calls.ts";
-import type { ReadCallOptions } from "../../client/options.ts";
+import type { ReadOptions } from "../../client/options.ts";
 import { compareText } from "../../codec/text.ts";
 import { checkOptions, integer } from "../../util/check-options.ts";
-import type { QueueStatus, Subscription } from "../protocol/jobs.ts";
+import type { QueueSettings, QueueStatus, Subscription } from "../protocol/jobs.ts";
 import type { KvListedLease } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
@@ -12,7 +12,7 @@ import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
 
 /** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
-export interface ListOptions extends ReadCallOptions {
+export interface ListOptions extends ReadOptions {
   /** Maximum number of items, at least 1. Default: all. */
   readonly limit?: number | undefined;
 }
@@ -21,6 +21,18 @@ export interface ListOptions extends ReadCallOptions {
 export interface ListLocksOptions extends ListOptions {
   /** Lists only the lock with this name. Default: all locks. */
   readonly name?: string | undefined;
+}
+
+/** A queue with the numbers of its jobs. Its settings have the same names and meanings as in `KvQueue.configure`. */
+export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
+  readonly maxAttempts: number;
+  readonly backoff: { readonly baseMs: number; readonly maxMs: number };
+  readonly maxRunning: number;
+  /** `undefined` if there is no limit. */
+  readonly rateLimit: { readonly max: number; readonly perMs: number } | undefined;
+  /** `undefined` if there is no limit. */
+  readonly attemptTimeoutMs: number | undefined;
+  readonly keep: { readonly jobs: number; readonly bytes: number; readonly ageMs: number };
 }
 
 /** A schedule, without the data of its jobs. */
@@ -47,10 +59,10 @@ const listRules = { ...readRules, limit: integer(1) };
 export function listQueues(
   calls: StoreCalls,
   options: ListOptions,
-): Promise<readonly QueueStatus[]> {
+): Promise<readonly KvListedQueue[]> {
   return readPages(options, async (after: string | undefined, limit, rest) => {
     const { queues } = (await calls.ask({ type: "queues", after, limit }, rest)).answer;
-    return [queues, queues[limit - 1]?.name];
+    return [queues.map(listedQueue), queues[limit - 1]?.name];
   });
 }
 
@@ -104,7 +116,7 @@ export async function listLeases(
 type ReadPage<Item, Position> = (
   after: Position | undefined,
   limit: number,
-  options: ReadCallOptions,
+  options: ReadOptions,
 ) => Promise<readonly [items: readonly Item[], last: Position | undefined]>;
 
 export async function readPages<Item, Position>(
@@ -121,6 +133,12 @@ export async function readPages<Item, Position>(
     after = last;
   } while (after !== undefined && items.length < limit);
   return items.slice(0, limit);
+}
+
+function listedQueue(queue: QueueStatus): KvListedQueue {
+  const { baseMs, maxMs, rateLimit, timeoutMs, keepJobs, keepBytes, keepMs, ...others } = queue;
+  const keep = { jobs: keepJobs, bytes: keepBytes, ageMs: keepMs };
+  return { ...others, backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };
 }
 
 /** `now` is the cluster time in milliseconds. */

@@ -1,7 +1,7 @@
 /** Calls the commands and queries of a machine. */
 
 import { readRules } from "../../client/calls.ts";
-import type { ReadCallOptions } from "../../client/options.ts";
+import type { ReadOptions } from "../../client/options.ts";
 import { rejection } from "../../errors.ts";
 import { checkOptions, throwIfInvalid } from "../../util/check-options.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
@@ -25,7 +25,7 @@ export function machineClient<Definition extends Machine>(
   store: StoreCalls,
   ids: JobIds,
   machine: Definition,
-  options: ReadCallOptions,
+  options: ReadOptions,
 ): MachineClient<Definition> {
   throwIfInvalid(machineRule("the machine", machine));
   checkOptions(options, readRules);

@@ -1,7 +1,7 @@
 /** Tables: typed views of the keys with a prefix. */
 
 import type { Calls } from "../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions, ReadOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import { format, isObject, must, oneOf, throwIfInvalid } from "../../util/check-options.ts";
@@ -41,8 +41,8 @@ export interface TableInTransaction<Value> extends TableWrites<Value> {
 
 /** The calls of a `KvClient` for keys. */
 interface KeyCalls {
-  get(key: string, options?: ReadCallOptions): Promise<KvRead<unknown>>;
-  range(range: RangeOptions, options?: ReadCallOptions): Promise<KvRange<unknown>>;
+  get(key: string, options?: ReadOptions): Promise<KvRead<unknown>>;
+  range(range: RangeOptions, options?: ReadOptions): Promise<KvRange<unknown>>;
   put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
   delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
   compareAndSet(
@@ -74,11 +74,11 @@ export class KvTable<Value> {
     this.#calls = calls;
   }
 
-  async get(key: string, options?: ReadCallOptions): Promise<KvRead<Value>> {
+  async get(key: string, options?: ReadOptions): Promise<KvRead<Value>> {
     return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
   }
 
-  async range(range: RangeOptions = {}, options?: ReadCallOptions): Promise<KvRange<Value>> {
+  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
     const { name } = this;
     const { start = "", end, limit, reverse } = rangeQuery(range);
     // "0" is the character after "/".

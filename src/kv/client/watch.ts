@@ -1,7 +1,7 @@
 /** The client's watch: the state of some keys, and then every change. */
 
 import type { Calls } from "../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../client/options.ts";
+import type { CallOptions, ReadOptions } from "../../client/options.ts";
 import { detached } from "../../codec/msgpack.ts";
 import { compareText } from "../../codec/text.ts";
 import type { LogIndex } from "../../core/types.ts";
@@ -216,7 +216,7 @@ export class ChangeReader {
   async changes(
     { index, timeline }: Position,
     wait: boolean,
-    options: ReadCallOptions,
+    options: ReadOptions,
   ): Promise<Step | undefined> {
     const query = { type: "changes", ...this.#selection, after: index, wait };
     // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.

@@ -14,7 +14,7 @@ import { AGAIN, isCurrent } from "../protocol/machine-calls.ts";
 import type { CallResult } from "../protocol/machine-calls.ts";
 import { meets } from "../protocol/new-value.ts";
 import { hasSucceeded, TOO_LARGE } from "../protocol/results.ts";
-import type { KvConflict, KvTransactionResult, OperationResult } from "../protocol/results.ts";
+import type { KvConflict, TransactionResult, OperationResult } from "../protocol/results.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { Jobs } from "./jobs/jobs.ts";
@@ -45,7 +45,7 @@ export function executeTransaction(
   command: TransactionCommand,
   moment: Moment,
   state: TransactionState,
-): KvTransactionResult {
+): TransactionResult {
   const conflict = conflictIn(command.when, state.keys);
   const branch = conflict === undefined ? "then" : "else";
   const { results, cause } = executeAll(command[branch], moment, state);

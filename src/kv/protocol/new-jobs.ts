@@ -86,7 +86,7 @@ export interface JobOptions {
   /** The time in milliseconds after the first failed attempt, and its maximum. Default: those of the queue, but `maxMs` is at least `baseMs`. */
   readonly backoff?:
     { readonly baseMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;
-  /** Maximum duration of each attempt of this job in milliseconds. Default: the `timeoutMs` of the queue. */
+  /** Maximum duration of each attempt of this job in milliseconds. Default: that of the queue. */
   readonly attemptTimeoutMs?: number | undefined;
 }
 

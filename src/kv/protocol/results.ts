@@ -119,7 +119,7 @@ interface KvAborted<Value = StoredValue> {
 }
 
 /** The result of a transaction. */
-export type KvTransactionResult<Value = StoredValue> =
+export type TransactionResult<Value = StoredValue> =
   KvCommitted<Value> | KvConflict<Value> | KvAborted<Value>;
 
 /** A key with its value. */

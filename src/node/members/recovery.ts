@@ -51,12 +51,9 @@ export interface Survivor {
 }
 
 /** The first member of a new cluster. */
-export interface Founder {
-  /** The option `clusterId` of the member, which is "quorate" by default. */
+interface Founder {
   readonly clusterId: string;
-  /** The option `id` of the member. */
   readonly name: string;
-  /** Address at which members and clients reach it. */
   readonly address: string;
 }
 

@@ -28,18 +28,23 @@ afterEach(() => world.stop());
 
 test("store rule 52: configure changes only what it is given, and null selects the default", async () => {
   await settle(queue.configure({ maxAttempts: 10, maxRunning: 20, backoff: { maxMs: 5_000 } }));
-  await settle(queue.configure({ timeoutMs: 60_000, backoff: { baseMs: 7 } }));
+  await settle(queue.configure({ attemptTimeoutMs: 60_000, backoff: { baseMs: 7 } }));
   expect(await settle(client.listQueues())).toMatchObject([
-    { maxAttempts: 10, maxRunning: 20, timeoutMs: 60_000, baseMs: 7, maxMs: 5_000 },
+    {
+      maxAttempts: 10,
+      maxRunning: 20,
+      attemptTimeoutMs: 60_000,
+      backoff: { baseMs: 7, maxMs: 5_000 },
+    },
   ]);
 
-  await settle(queue.configure({ timeoutMs: null, backoff: null }));
+  await settle(queue.configure({ attemptTimeoutMs: null, backoff: null }));
   expect(await settle(client.listQueues())).toMatchObject([
-    { maxAttempts: 10, timeoutMs: undefined, baseMs: 1_000, maxMs: HOUR },
+    { maxAttempts: 10, attemptTimeoutMs: undefined, backoff: { baseMs: 1_000, maxMs: HOUR } },
   ]);
 
   await settle(queue.configure({ backoff: { baseMs: 2 * HOUR } }));
-  expect(await settle(client.listQueues())).toMatchObject([{ maxMs: 2 * HOUR }]);
+  expect(await settle(client.listQueues())).toMatchObject([{ backoff: { maxMs: 2 * HOUR } }]);
 });
 
 test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {

@@ -306,7 +306,7 @@ test("jobs that end at the same moment are finished with one command", async () 
   expect(await world.counts()).toEqual({ finished: 3 });
 });
 
-test("an attempt that takes longer than the timeoutMs of the queue has failed, and its handler keeps its place until it ends", async () => {
+test("an attempt that takes longer than the time limit of the queue has failed, and its handler keeps its place until it ends", async () => {
   const { clock, events } = start();
   await world.configure({ timeoutMs: 5_000, baseMs: 1, maxMs: 1 });
   const gate = new AbortController();

@@ -24,7 +24,7 @@ class Bank {
   }
 }
 
-const SHORT = { nodes: 1, durationMs: 2000, shrinkRuns: 0 };
+const SHORT = { members: 1, durationMs: 2000, shrinkRuns: 0 };
 
 const queued: SimulateStoreOptions<Bank>["workload"] = ({ store, random }) =>
   store.queue("invoice").enqueue({ order: random.below(1_000_000) });
@@ -44,7 +44,7 @@ test("all writes of a handler take effect once and each saga is complete or undo
   const ends: StoreEnd<Set<string>>[] = [];
   const { unknown } = await simulate({
     ...SHORT,
-    nodes: 3,
+    members: 3,
     seed: 1,
     model: () => new Set<string>(),
     jobs: {
@@ -137,7 +137,7 @@ test("a handler that records a charge before it charges the card is found, becau
 test("a workload that saves an order and adds its job in two calls is found, because its process dies in between", async () => {
   const { message } = await violationOf({
     // With so many calls, a process almost always dies between the two halves of one.
-    nodes: 3,
+    members: 3,
     callsPerSecond: 200,
     jobs: { mail: (job: KvJob<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
     workload: async ({ store, random }) => {
@@ -154,7 +154,7 @@ test("a workload that saves an order and adds its job in two calls is found, bec
 });
 
 test("a job that never ends is found, also if no handler belongs to its queue", async () => {
-  const options = { ...SHORT, nodes: 1, workload: queued, callsPerSecond: 2 };
+  const options = { ...SHORT, members: 1, workload: queued, callsPerSecond: 2 };
   const never = await violationOf({
     ...options,
     jobs: { invoice: () => new Promise(() => undefined) },

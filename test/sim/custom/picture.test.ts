@@ -57,7 +57,7 @@ test("the picture shows a member that returns a wrong result after it has receiv
   const folder = await mkdtemp(join(tmpdir(), "quorate-picture-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const report = join(folder, "run.html");
-  const options = { nodes: 3, profile: "snapshots", durationMs: 1500, shrinkRuns: 60 } as const;
+  const options = { members: 3, profile: "snapshots", durationMs: 1500, shrinkRuns: 60 } as const;
   await expect(
     simulate({ ...options, machine: () => new Tickets(), workload, report, seed: 4, runs: 20 }),
   ).rejects.toThrow("S13");

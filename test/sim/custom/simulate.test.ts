@@ -224,7 +224,13 @@ describe("simulate finds bugs of a machine", () => {
         return super.add(name);
       }
     }
-    const options = { ...SHORT, machine: () => new Broken(), workload, nodes: 3, profile: "calm" };
+    const options = {
+      ...SHORT,
+      machine: () => new Broken(),
+      workload,
+      members: 3,
+      profile: "calm",
+    };
     const { property, message } = await violationOf(options as SimulateOptions<Tally>);
     expect(property).toBe("S0");
     expect(message).toContain("five is enough");
@@ -440,7 +446,7 @@ describe("simulate with checks of the user", () => {
     async (method) => {
       const machine = (): Tally =>
         Object.assign(new Tally(), { [method]: () => new Promise(() => undefined) });
-      const { message } = await violationOf({ ...SHORT, machine, workload, nodes: 1 });
+      const { message } = await violationOf({ ...SHORT, machine, workload, members: 1 });
       expect(message).toContain("hint:   look for a timer or I/O in the machine");
     },
   );
@@ -482,7 +488,7 @@ describe("simulate with checks of the user", () => {
       machine: () => new Tally(),
       workload: endless,
       callsPerSecond: 1,
-      nodes: 1,
+      members: 1,
       profile: "calm",
     });
     expect(property).toBe("endless");
@@ -546,7 +552,7 @@ test("missing, unknown, mistyped and out-of-range options of simulate are refuse
     [{ ...valid, runs: 0 }, /runs must be a whole number from 1 to 1000000, not 0/],
     [{ ...valid, seed: -1 }, /seed must be/],
     [{ ...valid, seed: "7" }, /seed must be a whole number of at least 0, not "7"/],
-    [{ ...valid, nodes: 8 }, /nodes must be a whole number from 1 to 7, not 8/],
+    [{ ...valid, members: 8 }, /members must be a whole number from 1 to 7, not 8/],
     [{ ...valid, durationMs: 0.5 }, /durationMs must be/],
     [{ ...valid, profile: "wild" }, /profile must be "default" or "calm" or .*, not "wild"/],
     [{ ...valid, digest: 5 }, /digest must be a function, not 5/],

@@ -28,7 +28,7 @@ export interface KvJob<Data = unknown> {
   readonly attempt: number;
   /**
    * Aborts if the attempt ends before the handler. Then the result of a handler that has read this property has no effect. The reason is a `RaftError`. Its code is
-   * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `timeoutMs` of the
+   * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `attemptTimeoutMs` of the
    * queue have passed, `RAFT_ABORTED` if the job was cancelled or deleted, and `RAFT_STOPPED` if the worker stops.
    */
   readonly signal: AbortSignal;

@@ -27,7 +27,7 @@ import type { ScheduleOptions } from "./schedules.ts";
 export interface CronOptions
   extends
     Pick<ScheduleOptions, "timeZone" | "overlap" | "catchUpMs">,
-    Pick<QueueOptions, "maxAttempts" | "backoff" | "timeoutMs">,
+    Pick<QueueOptions, "maxAttempts" | "backoff" | "attemptTimeoutMs">,
     Pick<WorkOptions, "graceMs" | "signal"> {}
 
 /** A cron expression, or the time between two occurrences in milliseconds. */
@@ -48,7 +48,7 @@ const cronRules: Rules<keyof CronOptions> = {
   catchUpMs: scheduleRules.catchUpMs,
   maxAttempts: queueRules.maxAttempts,
   backoff: queueRules.backoff,
-  timeoutMs: queueRules.timeoutMs,
+  attemptTimeoutMs: queueRules.attemptTimeoutMs,
   graceMs: workRules.graceMs,
   signal: workRules.signal,
 };
@@ -149,11 +149,11 @@ class RunningCron {
 
   async #declare(): Promise<void> {
     const { name, cron, timeZone, overlap, catchUpMs } = this.#definition;
-    const { maxAttempts, backoff, timeoutMs } = this.#definition;
+    const { maxAttempts, backoff, attemptTimeoutMs } = this.#definition;
     const { signal } = this.#scope;
     // The schedule skips occurrences. This limit also holds for jobs that are added by hand.
     const maxRunning = overlap === "allow" ? await this.#limitWithOverlap() : 1;
-    await this.#queue.configure({ maxAttempts, backoff, timeoutMs, maxRunning }, { signal });
+    await this.#queue.configure({ maxAttempts, backoff, attemptTimeoutMs, maxRunning }, { signal });
     const times = typeof cron === "string" ? { cron } : cron;
     const schedule = { ...times, timeZone, overlap, catchUpMs, queue: this.#queue.name, signal };
     await setSchedule(this.#leases.calls, name, schedule);

@@ -1,7 +1,7 @@
 /** Reads the jobs of a queue: one by its id, a page of a list, or the result of a job when it has ended. */
 
 import { callRules, readRules } from "../../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
+import type { CallOptions, ReadOptions } from "../../../client/options.ts";
 import { RaftError } from "../../../errors.ts";
 import { anything, checkOptions, format, integer, oneOf } from "../../../util/check-options.ts";
 import type { JobPriority } from "../../protocol/job-operations.ts";
@@ -45,7 +45,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
 }
 
 /** Options for `KvQueue.list`. `timeoutMs` limits each of its reads. */
-export interface ListJobsOptions extends ReadCallOptions {
+export interface ListJobsOptions extends ReadOptions {
   /** Default: all jobs that are waiting, delayed or running. */
   readonly state?: JobState | undefined;
   /** The value of `next` in the previous page of the same list. */
@@ -77,7 +77,7 @@ export class JobLookups {
     this.#queue = queue;
   }
 
-  async get(id: string, options: ReadCallOptions | undefined): Promise<KvJobInfo | undefined> {
+  async get(id: string, options: ReadOptions | undefined): Promise<KvJobInfo | undefined> {
     const query = { type: "job", queue: this.#queue, id } as const;
     const { job, time } = (await this.#leases.calls.ask(query, options)).answer;
     return job && this.#infoOf(job, time);

@@ -1,7 +1,7 @@
 /** The queues and topics of a client. */
 
 import { callRules } from "../../../client/calls.ts";
-import type { CallOptions, ReadCallOptions } from "../../../client/options.ts";
+import type { CallOptions, ReadOptions } from "../../../client/options.ts";
 import { isRaftError, rejection } from "../../../errors.ts";
 import {
   abortSignal,
@@ -63,7 +63,7 @@ export interface QueueOptions {
    */
   readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
   /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
-  readonly timeoutMs?: number | null | undefined;
+  readonly attemptTimeoutMs?: number | null | undefined;
   /**
    * The finished jobs that the queue keeps for `get`, `list` and `result`. Despite these limits, it keeps a job for 10 seconds, unless it then
    * has more than 10,000 finished jobs or 32 MiB.
@@ -164,7 +164,7 @@ export const queueRules: Rules<keyof QueueOptions> = {
   backoff: changeOf(group(backoffRules)),
   maxRunning: changeOf(settingsRules.maxRunning),
   rateLimit: changeOf(group(rateRules, ["max", "perMs"])),
-  timeoutMs: changeOf(settingsRules.timeoutMs),
+  attemptTimeoutMs: changeOf(settingsRules.timeoutMs),
   keep: changeOf(group(keepRules)),
 };
 const enqueueRules = { ...callRules, ...jobRules };
@@ -197,10 +197,10 @@ export class KvQueue<Data = unknown, Result = unknown> {
   /** Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
-    const { backoff, keep, ...others } = settings;
+    const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
     const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
     await this.#calls.call(
-      { type: "configure-queue", queue: this.name, ...changes, ...keepOf(keep) },
+      { type: "configure-queue", queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
       options,
     );
   }
@@ -250,7 +250,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
    * Returns how many jobs the queue has, for example for an autoscaler. If the queue does not exist yet, all numbers are 0. Rejects like a
    * read.
    */
-  async status(options?: ReadCallOptions): Promise<KvQueueStatus> {
+  async status(options?: ReadOptions): Promise<KvQueueStatus> {
     const query = { type: "queues", after: undefined, limit: 1, queue: this.name } as const;
     const [found = NO_JOBS] = (await this.#calls.ask(query, options)).answer.queues;
     const { waiting, delayed, running, dead, finished, undone, isPaused } = found;
@@ -261,7 +261,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
    * Returns the job with this id, or `undefined` if it was never added, was deleted, or has finished and is not kept any more. If the id was
    * used again, this is the job that runs next, or else the one that has ended last. Rejects like a read.
    */
-  get(id: string, options?: ReadCallOptions): Promise<KvJobInfo<Data, Result> | undefined> {
+  get(id: string, options?: ReadOptions): Promise<KvJobInfo<Data, Result> | undefined> {
     return this.#lookups.get(id, options) as Promise<KvJobInfo<Data, Result> | undefined>;
   }
 

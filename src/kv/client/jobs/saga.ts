@@ -86,7 +86,7 @@ const listRule = must(
  * ]), { signal: shutdown });
  * ```
  *
- * Each step has the `maxAttempts` and the `timeoutMs` of the job. If one fails for the last time, the steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
+ * Each step has the `maxAttempts` and the `attemptTimeoutMs` of the job. If one fails for the last time, the steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
  * `redrive` continues with this `undo`.
  */
 export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandler<Data> {
