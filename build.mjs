@@ -1,4 +1,4 @@
-// Compiles the sources into `dist`, unless they are the same as in the last build. npm runs this for `npm ci`, for each `npx quorate`
+// Compiles the sources into `dist`, unless they are the same as in the last build. npm runs this before it packs the package
 // and before most scripts. It compares contents, because `tsc --build` misses a file that is replaced by an older one.
 
 import { spawnSync } from "node:child_process";
@@ -12,7 +12,7 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { join } from "node:path";
+import { dirname, join, relative } from "node:path";
 
 const PROJECTS = ["tsconfig.json", "src/dashboard/page"];
 const FOLDERS = ["src", "sim", "bench"];
@@ -38,6 +38,29 @@ function hashOf(files) {
   return hash.digest("hex");
 }
 
+/** Returns the declarations that the entry points of the package import, directly or not. */
+function publicDeclarations() {
+  const entries = Object.values(JSON.parse(readFileSync("package.json", "utf8")).exports);
+  const found = new Set(entries.flatMap(({ types }) => (types === undefined ? [] : join(types))));
+  // The loop also visits the paths that it adds.
+  for (const path of found) {
+    const code = readFileSync(path, "utf8").replaceAll(/^\s*\/\*\*.*?\*\//gms, "");
+    for (const [, name] of code.matchAll(/(?:from |import |import\()"(\.[^"]+)\.[jt]s"/g))
+      found.add(join(dirname(path), `${name}.d.ts`));
+  }
+  return found;
+}
+
+/** Removes the files that do not belong into the package: the results of former sources, and declarations that users cannot import. */
+function removeUnused(folders) {
+  const declarations = publicDeclarations();
+  for (const path of filesIn(folders, /\.\w+$/)) {
+    const source = relative("dist", path);
+    const hasSource = existsSync(source) || existsSync(source.replace(/\.js$/, ".ts"));
+    if (!hasSource && !declarations.has(path)) rmSync(path, { force: true });
+  }
+}
+
 process.chdir(import.meta.dirname);
 const settings = ["build.mjs", "package.json", "package-lock.json", "tsconfig.json"];
 const assets = filesIn(FOLDERS, ASSETS);
@@ -53,6 +76,7 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
     if (status !== 0) process.exit(status ?? 1);
   }
   for (const path of assets) cpSync(path, join("dist", path));
+  removeUnused(built);
   chmodSync(PROGRAM, 0o755);
   writeFileSync(STAMP, stamp());
 }

@@ -1,6 +1,6 @@
 # An image with the command "quorate". In the folder of package.json:
 #
-#   npm pack
+#   npm ci && npm pack
 #   docker build --file deploy/Dockerfile --tag quorate:0.1.0 .
 #
 # This runs one member of a cluster. Its addresses are those of the machine. The file from "quorate secret" is the same on all machines,

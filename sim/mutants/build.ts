@@ -17,11 +17,7 @@ const FLAGS = [
   "true",
   "--declaration",
   "false",
-  "--declarationMap",
-  "false",
   "--isolatedDeclarations",
-  "false",
-  "--sourceMap",
   "false",
 ];
 

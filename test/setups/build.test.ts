@@ -1,7 +1,15 @@
-/** Tests when `build.mjs` runs the compiler, in a small project whose compiler only copies a file. */
+/** Tests when `build.mjs` runs the compiler and which files it keeps, in a small project whose compiler only copies a file. */
 
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { temporaryFolder } from "../cli/support.ts";
@@ -9,10 +17,10 @@ import { temporaryFolder } from "../cli/support.ts";
 const COMPILER = `
   const fs = require("node:fs");
   console.log("compiled");
-  fs.cpSync("src/main.ts", "dist/src/cli/main.js");
-  process.exitCode = fs.readFileSync("src/main.ts", "utf8") === "wrong" ? 2 : 0;`;
+  fs.cpSync("src/cli/main.ts", "dist/src/cli/main.js");
+  process.exitCode = fs.readFileSync("src/cli/main.ts", "utf8") === "wrong" ? 2 : 0;`;
 
-test("a build compiles only if a source, a setting or a result has changed, or the last build has failed", async () => {
+async function smallProject() {
   const folder = await temporaryFolder();
   const program = join(folder, "dist/src/cli/main.js");
   // Like a file that is put back from a copy, it seems older than each build.
@@ -28,10 +36,16 @@ test("a build compiles only if a source, a setting or a result has changed, or t
   };
   cpSync(new URL("../../build.mjs", import.meta.url), join(folder, "build.mjs"));
   write("node_modules/typescript/bin/tsc", COMPILER);
+  write("package.json", '{ "exports": {} }');
+  return { folder, program, write, build };
+}
 
-  write("src/main.ts", "one");
+test("a build compiles only if a source, a setting or a result has changed, or the last build has failed", async () => {
+  const { folder, program, write, build } = await smallProject();
+
+  write("src/cli/main.ts", "one");
   expect([build(), build()]).toEqual(["compiled one", "skipped"]);
-  write("src/main.ts", "two");
+  write("src/cli/main.ts", "two");
   expect(build()).toBe("compiled two");
   write("tsconfig.json", "{}");
   expect(build()).toBe("compiled two");
@@ -40,6 +54,21 @@ test("a build compiles only if a source, a setting or a result has changed, or t
   expect(readFileSync(join(folder, "dist/src/page/style.css"), "utf8")).toBe("a {}");
   rmSync(program);
   expect(build()).toBe("compiled two");
-  write("src/main.ts", "wrong");
+  write("src/cli/main.ts", "wrong");
   expect([build(), build()]).toEqual(["failed", "failed"]);
+});
+
+test("a build removes the results of former sources, and the declarations that no entry point imports", async () => {
+  const { folder, write, build } = await smallProject();
+  write("package.json", '{ "exports": { ".": { "types": "./dist/src/index.d.ts" } } }');
+  write("src/cli/main.ts", "one");
+  write("dist/src/index.d.ts", '/** import "./example.ts" */\nexport * from "./a.ts";');
+  write("dist/src/a.d.ts", 'export type A = import("./b.ts").B;');
+  for (const name of ["b.d.ts", "cli/main.d.ts", "cli/main.js.map", "former.js"])
+    write(`dist/src/${name}`, "");
+
+  build();
+
+  const names = readdirSync(join(folder, "dist/src"), { recursive: true, encoding: "utf8" });
+  expect(names.toSorted()).toEqual(["a.d.ts", "b.d.ts", "cli", "cli/main.js", "index.d.ts"]);
 });
