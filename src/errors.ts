@@ -61,6 +61,7 @@ export const ERROR_CODES = [
   "RAFT_INTERNAL",
 ] as const;
 
+/** The stable code of a `RaftError`. `docs/errors.md` says when each one occurs, and with which outcome. */
 export type RaftErrorCode = (typeof ERROR_CODES)[number];
 
 /** The last known leader. Another member may lead by now. */
@@ -83,6 +84,7 @@ export interface RaftErrorOptions {
 export class RaftError extends Error {
   /** `"AbortError"` for `RAFT_ABORTED`, as in other libraries of Node, otherwise `"RaftError"`. */
   override readonly name: string;
+  /** Says what has happened. Unlike the message, it stays the same in later versions. */
   readonly code: RaftErrorCode;
   /** For commands: whether they can still take effect. `undefined` if the error is not about a command. */
   readonly outcome: Outcome | undefined;

@@ -39,7 +39,6 @@ export const files = (): object => fileStorage("data", { inlineWrites: undefined
 export const tcp = new TcpTransport({ listen: "127.0.0.1:0", maxClients: undefined });
 export const start = () =>
   RaftNode.start({ id: "a", members: [{ id: "a", address: "a:1" }], storage, transport, ...kvStore() });
-export const state = async () => (await start()).state;
 export const status = async () => (await start()).status();
 export const client = KvClient.connect({ endpoints: ["a:1"], link: new TcpClientLink() });
 export const put = client.put("key", 1);

@@ -21,7 +21,7 @@ export interface Build {
   readonly folder: string;
 }
 
-export type Connect = (options: Kv.ClientOptions) => Kv.KvClient;
+export type Connect = (options: Kv.KvClientOptions) => Kv.KvClient;
 
 interface Exports {
   readonly quorate: typeof Main;

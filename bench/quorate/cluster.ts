@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import type { ClientOptions, KvClient } from "../../src/kv/index.ts";
+import type { KvClientOptions, KvClient } from "../../src/kv/index.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
@@ -85,7 +85,7 @@ export class QuorateSystem implements SingleServer, Replicated {
     return member;
   }
 
-  connect(options: Partial<ClientOptions> = {}): KvClient {
+  connect(options: Partial<KvClientOptions> = {}): KvClient {
     return this.#connect({ endpoints: this.endpoints, ...options });
   }
 

@@ -44,6 +44,7 @@ export class SimulationError extends Error {
   readonly timeMs: number;
   readonly #story: string;
 
+  /** @hidden */
   constructor(found: FoundViolation) {
     const { cause, seed, story, violation } = found;
     super(textOf(found), cause === undefined ? undefined : { cause });

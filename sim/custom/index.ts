@@ -1,7 +1,5 @@
 /** `quorate/sim`: tests your machines and handlers, or your own state machine, in a simulated cluster with faults, and checks every step. */
 
-export type { Answered, Applied } from "../../src/interfaces/results.ts";
-export type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
 export type { Digest } from "./digest.ts";
 export type {
   StoreEnd,

@@ -8,7 +8,9 @@ import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
 /** Adds the description, the operands, the options and the action to a command. */
 type Declare = (command: Command) => void;
 
-const COMMANDS: Readonly<Record<string, readonly [summary: string, () => Promise<Declare>]>> = {
+export const COMMANDS: Readonly<
+  Record<string, readonly [summary: string, () => Promise<Declare>]>
+> = {
   start: ["run a cluster on this machine", async () => (await import("./commands/start.ts")).start],
   demo: [
     "kill a leader under load, and check that no write is lost",

@@ -83,7 +83,11 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
     return new RaftClient(new Calls(options));
   }
 
-  /** Use `connect` instead. The constructor is for clients that have methods of their own, such as `KvClient`. */
+  /**
+   * Use `connect` instead. The constructor is for clients that have methods of their own, such as `KvClient`.
+   *
+   * @hidden
+   */
   constructor(calls: Calls) {
     this.#calls = calls;
   }

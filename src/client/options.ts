@@ -70,11 +70,15 @@ export interface ClientOptions {
    * wait for a change, and as many calls for a lock.
    */
   readonly maxPending?: number | undefined;
-  /** Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while they hold 16 MiB. Default 256. */
+  /**
+   * Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while they hold 16 MiB. Default 256.
+   *
+   * @internal
+   */
   readonly maxInFlight?: number | undefined;
 }
 
-/** Options for a single call. */
+/** Options for a single call of a client. */
 export interface CallOptions {
   /** Aborts the call, which rejects with `RAFT_ABORTED`. A command that has already been sent can still take effect. */
   readonly signal?: AbortSignal | undefined;
@@ -82,7 +86,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** Options for a single read. */
+/** Options for a single read of a client. */
 export interface ReadOptions extends CallOptions {
   /**
    * `"linearizable"` (default): the result reflects every command that was answered before the call.

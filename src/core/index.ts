@@ -2,8 +2,6 @@
 
 export { InvariantViolation } from "./assert.ts";
 export type { Obstacle } from "./change.ts";
-export { checkState, checkStep, summarize } from "./invariants.ts";
-export type { StateSummary } from "./invariants.ts";
 export type { Log } from "./log.ts";
 export type {
   AppendEntries,
@@ -26,7 +24,6 @@ export type {
 export { defaultRaftOptions, validateRaftOptions } from "./options.ts";
 export type { RaftOptions } from "./options.ts";
 export type { Progress } from "./progress.ts";
-export { hasQuorum, majority, quorumValue } from "./quorum.ts";
 export { Raft } from "./raft.ts";
 export type {
   ApplyTask,

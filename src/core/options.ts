@@ -16,54 +16,50 @@ export interface RaftOptions {
   /**
    * The minimum election timeout. Each campaign draws a random timeout between one and two times this value
    * (section 5.2). It must be well above the time for a network round trip and a disk write (section 5.6), and at
-   * least 3 x `heartbeatIntervalMs`.
+   * least 3 x `heartbeatIntervalMs`. In milliseconds, default 500.
    */
   readonly electionTimeoutMs: number;
-  /** Time between the heartbeats of a leader (section 5.2). */
+  /** Time between the heartbeats of a leader (section 5.2). In milliseconds, default 50. */
   readonly heartbeatIntervalMs: number;
   /**
    * Whether a server asks if it can win before it starts an election, so that a returning server does not
-   * disturb the leader (thesis 9.6).
+   * disturb the leader (thesis 9.6). Default `true`.
    */
   readonly preVote: boolean;
   /**
    * Whether a leader steps down if a majority has not responded for an election timeout (thesis 6.2), and whether a
    * server refuses to vote if it has heard from a leader within that time (thesis 4.2.3). This is one option because
-   * the second rule alone could keep a leader in office that no longer has a majority.
+   * the second rule alone could keep a leader in office that no longer has a majority. Default `true`.
    */
   readonly checkQuorum: boolean;
-  /**
-   * Maximum size of the entries in one AppendEntries, and of one read from the storage. A single entry may be larger.
-   */
+  /** Maximum size of the entries in one AppendEntries, and of one read from the storage. A single entry may be larger. Default 128 KiB. */
   readonly maxAppendBytes: number;
-  /** Maximum number of AppendEntries with entries that are in flight to one follower: 1 to 65,536. */
+  /** Maximum number of AppendEntries with entries that are in flight to one follower: 1 to 65,536. Default 128. */
   readonly maxInflightAppends: number;
-  /** No further entries are sent to a follower while this many bytes are in flight to it. */
+  /** No further entries are sent to a follower while this many bytes are in flight to it. Default 4 MiB. */
   readonly maxInflightBytes: number;
   /**
    * Size of the uncommitted commands from which on a leader refuses further ones as `overloaded`. The
-   * last command that it accepts may exceed this limit.
+   * last command that it accepts may exceed this limit. Default 64 MiB.
    */
   readonly maxUncommittedBytes: number;
-  /**
-   * Maximum size of the entries that stay in memory after they are committed and durable, for followers that need them.
-   */
+  /** Maximum size of the entries that stay in memory after they are committed and durable, for followers that need them. Default 2 MiB. */
   readonly maxTailBytes: number;
   /**
    * Maximum size of the entries in one task for the state machine. A single entry may be larger. A program may be unable to do
-   * anything else during a task.
+   * anything else during a task. Default 128 KiB.
    */
   readonly maxApplyBytes: number;
   /**
    * Maximum number of `read` inputs that wait for confirmation: 1 to 1,048,576. Further
-   * ones are refused as `overloaded`.
+   * ones are refused as `overloaded`. Default 4096.
    */
   readonly maxPendingReads: number;
-  /** Maximum number of writes that are in flight to the storage: 1 to 64. */
+  /** Maximum number of writes that are in flight to the storage: 1 to 64. Default 1. */
   readonly maxWritesInFlight: number;
   /**
    * Whether to check all invariants after each step (`"all"`), or only those of the state
-   * at the end of a turn (`"cheap"`).
+   * at the end of a turn (`"cheap"`). Default `"cheap"`.
    */
   readonly invariants: "cheap" | "all";
 }

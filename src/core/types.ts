@@ -66,6 +66,7 @@ export interface MembershipChange {
   readonly remove: readonly NodeId[];
 }
 
+/** A change of the members, and whether it is pending, done or cancelled. */
 export interface RequestedChange extends MembershipChange {
   readonly state: "pending" | "done" | "cancelled";
 }

@@ -31,15 +31,17 @@ import { isMemberThread, serveInThread } from "./threads.ts";
 
 /** The member of a data folder, whichever process runs it. */
 export interface EmbeddedMember extends EventEmitter<MemberEvents> {
+  /** The id of the member, such as `"n1"`. */
   readonly id: string;
   /** Whether this process runs the member at the moment. */
   readonly isHere: boolean;
-  /** Rejects with `RAFT_STOPPED` if no process runs the member for 3 seconds. */
+  /** Returns the state of the member. Rejects with `RAFT_STOPPED` if no process runs the member for 3 seconds. */
   status(): Promise<NodeStatus>;
 }
 
 /** The client of the store, with a member as an addition. */
 export interface Embedded extends KvClient {
+  /** The member of the data folder, with its status and its events. */
   readonly member: EmbeddedMember;
   /** A request handler for `node:http` that answers `GET /healthz`, `/readyz` and `/metrics`, and 404 for other paths. */
   readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
@@ -61,7 +63,7 @@ export interface Embedded extends KvClient {
   close(): Promise<void>;
 }
 
-/** Options of `connect`. */
+/** Options of `connect`. `endpoints` is required. */
 export interface ConnectOptions
   extends KvClientOptions, Pick<TcpClientLinkOptions, "secret" | "tls" | "clusterId"> {}
 

@@ -22,9 +22,11 @@ export interface HttpServerOptions extends HttpOptions {
   readonly listen: string;
   /** The certificate and the key of this server for HTTPS, as PEM. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
+  /** Allows listening beyond loopback without `tls` or without `token`. Default `false`. */
   readonly insecure?: boolean | undefined;
 }
 
+/** A server that `serveHttp` has started. */
 export interface HttpServer {
   /** For example `http://127.0.0.1:7180`. */
   readonly url: string;

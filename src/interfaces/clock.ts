@@ -2,9 +2,11 @@
 
 /** A pending callback. */
 export interface Timer {
+  /** Prevents the callback. Has no effect if it was called already. */
   cancel(): void;
 }
 
+/** The source of time and timers for members and clients. Tests can replace it. */
 export interface Clock {
   /** Milliseconds since an arbitrary moment, possibly with a fraction. They never go back, unlike the wall clock. */
   now(): number;

@@ -9,6 +9,7 @@ declare const COMMAND: unique symbol;
 /** The bytes of a command for `jsonState`. The property exists only for the compiler. */
 export type JsonCommand<Command> = Uint8Array & { readonly [COMMAND]: Command };
 
+/** Options for `jsonState`. */
 export interface JsonStateOptions<State extends object, Command, Result, Query, Answer> {
   /** The name of the state machine, see `StateMachine.name`. */
   readonly name?: string | undefined;

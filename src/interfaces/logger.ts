@@ -1,6 +1,6 @@
 /** Log messages for operators. Programs should listen to events instead. */
 
-/** Each call gets one line of text. The methods must not throw. */
+/** Receives the log of a member or a client. `console` is a logger. Each call gets one line of text. The methods must not throw. */
 export interface Logger {
   info(message: string): void;
   warn(message: string): void;

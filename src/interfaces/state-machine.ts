@@ -81,6 +81,8 @@ export interface StateMachine<
    * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default they are equal. Only
    * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
+   *
+   * @internal
    */
   encodeCommand?(command: Command): Uint8Array;
   /**
@@ -97,6 +99,8 @@ export interface StateMachine<
   /**
    * Returns the number of writes for which a command stands. Default 1. Only metrics use it. `payload` is what `apply` would receive. It must
    * not throw, whatever the bytes are.
+   *
+   * @internal
    */
   writesIn?(payload: Uint8Array): number;
   /**
@@ -225,7 +229,7 @@ export interface LedCluster {
 
 /**
  * Returns a command that no client has sent, for example because something expires. The node proposes it, and `apply` receives its
- * bytes unchanged, as with `submitEncoded`. Usually there is nothing to do, and the function returns `undefined`.
+ * bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
  *
  * The node calls it about once per heartbeat interval, beginning when the state machine has applied all commands of former leaders.
  * After it has returned a command, it is only called again when that command was applied or has failed. A command can be proposed

@@ -30,7 +30,11 @@ export class Wait {
     else this.#listener(answer);
   }
 
-  /** For the node: sets the function that `wake` calls. */
+  /**
+   * For the node: sets the function that `wake` calls.
+   *
+   * @internal
+   */
   listen(listener: Wake): void {
     this.#listener = listener;
     if (this.#early !== undefined) listener(this.#early.answer);

@@ -1,4 +1,4 @@
-/** Exports of `quorate/kv`. */
+/** Exports of `quorate/kv`: the client of the key-value store with its locks, queues and two-phase commit, and `kvStore` for members. */
 
 import type * as changes from "./protocol/changes.ts";
 import type * as keys from "./protocol/keys.ts";
@@ -18,7 +18,7 @@ export type {
   WriteOptions,
 } from "./client/keys.ts";
 export type { KvRead } from "./client/calls.ts";
-export type { CallOptions, ClientOptions, ReadOptions } from "../client/options.ts";
+export type { CallOptions, ReadOptions } from "../client/options.ts";
 export type { RemoteStatus } from "../protocol/status.ts";
 export type {
   MemberChange,
@@ -69,9 +69,7 @@ export type { JobHandler, KvJob } from "./client/jobs/attempt.ts";
 export type { KvJobEvent } from "./client/jobs/attempt.ts";
 export type {
   JobOptions,
-  KvEnqueue,
   KvJobOperation,
-  KvPublish,
   MessageOptions,
   QueueDefinition,
 } from "./protocol/new-jobs.ts";

@@ -14,13 +14,13 @@ import {
 import type { Rules } from "../util/check-options.ts";
 import type { Consistency } from "./reads.ts";
 
-/** Options for a single call. */
+/** Options for a single call of a `RaftNode`. For a time limit, pass `AbortSignal.timeout(ms)`. */
 export interface NodeCallOptions {
   /** Rejects the call with `RAFT_ABORTED`. A command that is already in the log can still take effect. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Options for a single change of the members. */
+/** Options for `RaftNode.changeMembers`. */
 export interface NodeChangeOptions extends NodeCallOptions {
   /**
    * Set this if you repeat a call whose outcome was `"unknown"`. If the change was cancelled in the meantime, the call rejects
@@ -29,7 +29,7 @@ export interface NodeChangeOptions extends NodeCallOptions {
   readonly repeated?: boolean | undefined;
 }
 
-/** Options for a single read. */
+/** Options for `RaftNode.read`. */
 export interface NodeReadOptions extends NodeCallOptions {
   /**
    * `"linearizable"` (default): the answer reflects every command that was acknowledged before the read began. The leader

@@ -155,7 +155,11 @@ export class RaftNode<
     return this.#settings.name;
   }
 
-  /** The logger of this member. It leaves out frequent repetitions of a line. */
+  /**
+   * The logger of this member. It leaves out frequent repetitions of a line.
+   *
+   * @internal
+   */
   get logger(): Logger {
     return this.#settings.logger;
   }
@@ -197,7 +201,11 @@ export class RaftNode<
     this.#submit(command, handler, requestId);
   }
 
-  /** Like `submit`, for a payload that `apply` receives unchanged. `withClients` uses it for the commands of clients. */
+  /**
+   * Like `submit`, for a payload that `apply` receives unchanged. `withClients` uses it for the commands of clients.
+   *
+   * @internal
+   */
   submitEncoded(payload: Uint8Array, handler: CompletionHandler<unknown>, requestId: number): void {
     checkHandler(handler);
     this.#submit(payload, handler, requestId, true);
@@ -238,6 +246,8 @@ export class RaftNode<
   /**
    * Like `submitRead`, but without a query: completes when this member has applied everything that is committed. It uses no lease,
    * because the pings of clients would then delay every election.
+   *
+   * @internal
    */
   submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void {
     checkHandler(handler);
@@ -247,6 +257,8 @@ export class RaftNode<
   /**
    * Captures the state for a backup, with every command that was acknowledged before the call. Its chunks can be read while
    * later commands are applied. Rejects like `read`, or with `RAFT_OVERLOADED` if another backup is being read.
+   *
+   * @internal
    */
   capture(): Promise<CapturedState> {
     return this.#driver.capture();
@@ -270,7 +282,11 @@ export class RaftNode<
     return diagnosticsOf(this.#settings, this.status(), this.#events.past());
   }
 
-  /** The complete state of the core, for checks and diagnosis. Do not change it, and do not keep it: each turn does. */
+  /**
+   * The complete state of the core, for checks and diagnosis. Do not change it, and do not keep it: each turn does.
+   *
+   * @internal
+   */
   get state(): Readonly<RaftState> {
     return this.#driver.raft.state;
   }

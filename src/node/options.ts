@@ -39,29 +39,32 @@ import { throttled } from "./log-throttle.ts";
  * the size of the state (thesis 5.1.2).
  */
 export interface SnapshotPolicy {
-  /** Take a snapshot after this number of entries. Minimum 1. */
+  /** Take a snapshot after this number of entries. Minimum 1. Default 200,000. */
   readonly everyEntries: number;
-  /** Or after this number of bytes of commands. Minimum 1. */
+  /** Or after this number of bytes of commands. Minimum 1. Default 64 MiB. */
   readonly everyBytes: number;
-  /** Maximum number of entries to keep that the snapshot already covers. */
+  /** Maximum number of entries to keep that the snapshot already covers. Minimum 0. Default 10,000. */
   readonly keepEntries: number;
-  /** Maximum number of bytes of these entries. */
+  /** Maximum number of bytes of these entries. Minimum 0. Default 16 MiB. */
   readonly keepBytes: number;
 }
 
-/** Maximum numbers of waiting calls and messages. Beyond them, calls reject with `RAFT_OVERLOADED` and messages are dropped. */
+/**
+ * Maximum numbers of waiting calls and messages. Beyond them, calls reject with `RAFT_OVERLOADED` and messages are dropped. Each is a
+ * whole number of at least 1.
+ */
 export interface NodeLimits {
-  /** Number of commands without an answer. */
+  /** Number of commands without an answer. Default 65,536. */
   readonly maxProposals: number;
-  /** Bytes of the commands that are not in the log yet. One command always fits. */
+  /** Bytes of the commands that are not in the log yet. One command always fits. Default 64 MiB. */
   readonly maxProposalBytes: number;
-  /** Number of reads without an answer. Clients that wait for a change of the key-value store do not count. */
+  /** Number of reads without an answer. Clients that wait for a change of the key-value store do not count. Default 65,536. */
   readonly maxReads: number;
-  /** Number of peers' messages that wait for a turn. */
+  /** Number of peers' messages that wait for a turn. Default 16,384. */
   readonly maxMessages: number;
-  /** Bytes of the commands in these messages. One message always fits. */
+  /** Bytes of the commands in these messages. One message always fits. Default 64 MiB. */
   readonly maxMessageBytes: number;
-  /** Bytes of a single command. Longer ones reject with `RAFT_TOO_LARGE`. */
+  /** Bytes of a single command. Longer ones reject with `RAFT_TOO_LARGE`. Maximum and default 8 MiB. */
   readonly maxCommandBytes: number;
 }
 
@@ -100,9 +103,9 @@ export interface MemberOptions<
   readonly storage: Storage;
   /** A new transport for this node, which starts and closes it. A transport can be started only once. */
   readonly transport: Transport;
-  /** Default `defaultSnapshotPolicy`, for each value. */
+  /** When to take snapshots. Each value that is left out has its default. */
   readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;
-  /** Default `defaultNodeLimits`, for each value. */
+  /** Bounds of the waiting calls and messages. Each value that is left out has its default. */
   readonly limits?: Defaulted<NodeLimits> | undefined;
   /** Default `defaultRaftOptions` of `quorate/core`, for each value. */
   readonly tuning?: RaftTuning | undefined;
@@ -143,8 +146,7 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly random: () => number;
 }
 
-/** A snapshot after 200,000 entries or 64 MiB. 10,000 entries or 16 MiB are kept. */
-export const defaultSnapshotPolicy: SnapshotPolicy = {
+const defaultSnapshotPolicy: SnapshotPolicy = {
   everyEntries: 200_000,
   everyBytes: 64 * 1024 * 1024,
   keepEntries: 10_000,
@@ -157,7 +159,6 @@ export const defaultSnapshotPolicy: SnapshotPolicy = {
  */
 const CARRIED_BYTES = 8 * 1024 * 1024;
 
-/** 65,536 commands with 64 MiB, 65,536 reads, 16,384 messages with 64 MiB, and 8 MiB for a single command. */
 export const defaultNodeLimits: NodeLimits = {
   maxProposals: 65_536,
   maxProposalBytes: 64 * 1024 * 1024,

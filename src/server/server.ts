@@ -38,9 +38,14 @@ import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
+  /** @internal */
   readonly logger: Logger;
   readonly isLeader: boolean;
-  /** Proposes a session command. The bytes are not copied, so they must not be changed afterwards. */
+  /**
+   * Proposes a session command. The bytes are not copied, so they must not be changed afterwards.
+   *
+   * @internal
+   */
   submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
   /** Requests the answer to a query. */
   submitRead(
@@ -49,11 +54,19 @@ export interface ClientHost<Query, Result = unknown, Answer = unknown> extends M
     requestId: number,
     consistency: "linearizable" | "lease" | "local",
   ): void;
-  /** Completes when the node has applied everything that is committed. */
+  /**
+   * Completes when the node has applied everything that is committed.
+   *
+   * @internal
+   */
   submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void;
   /** Calls the listener when the members have changed. */
   on(event: "members", listener: () => void): unknown;
-  /** Captures the state for a backup. */
+  /**
+   * Captures the state for a backup.
+   *
+   * @internal
+   */
   capture(): Promise<CapturedState>;
   /** Describes the node for a bug report, as plain data. */
   diagnostics(): object;

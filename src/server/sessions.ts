@@ -82,6 +82,8 @@ export interface SessionOptions<Result> {
    * Maximum number of results that are kept per session, up to 2^20. Default 1024. A command is refused if its number is
    * at least this much above the lowest outstanding number. Of results larger than 64 bytes, only the last 4 MiB of all
    * sessions together are kept.
+   *
+   * @internal
    */
   readonly maxResultsPerSession?: number | undefined;
   /** Converts a result that the state machine has just returned to the plain data that is kept. By default it is kept as it is. */

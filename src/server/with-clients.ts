@@ -14,7 +14,6 @@ import {
   integer,
   spreadGroup,
   throwIfInvalid,
-  trueOrFalse,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { serveClient } from "./server.ts";
@@ -27,27 +26,21 @@ import { Timeline } from "./timeline.ts";
 export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep" | "isProvisional"> {
   /** Used to send the responses of one turn together. Default: the system clock. */
   readonly clock?: Clock | undefined;
-  /** Maximum number of unanswered requests per client connection. Default 1024. */
+  /**
+   * Maximum number of unanswered requests per client connection. Default 1024.
+   *
+   * @internal
+   */
   readonly maxOutstanding?: number | undefined;
 }
 
-/** Options for `withClients`. */
+/** Options for `withClients`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
 export interface WithClientsOptions<Query = unknown> extends ServerOptions {
   /**
    * Checks the query of a client, and returns it for the state machine. It refuses a query by throwing a `RaftError`, which the client
    * receives. Default: the state machine gets every query.
    */
   readonly parseQuery?: ((value: unknown) => Query) | undefined;
-  /**
-   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw, whatever the bytes
-   * are. By default, none can.
-   */
-  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
-  /**
-   * Promises that all results and answers are plain data of at most 8 MiB, and that nothing changes them later. Then only the member that sends
-   * an object encodes it, instead of every member at once. It must be the same on every member. Default false.
-   */
-  readonly immutableResults?: boolean | undefined;
 }
 
 export const serverRules: Rules<keyof ServerOptions> = {
@@ -60,8 +53,6 @@ export const serverRules: Rules<keyof ServerOptions> = {
 const rules: Rules<keyof WithClientsOptions> = {
   ...serverRules,
   parseQuery: anyFunction,
-  canWait: anyFunction,
-  immutableResults: trueOrFalse,
 };
 
 /** The options `stateMachine` and `onClient` of `RaftNode.start`. */
@@ -109,10 +100,20 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
   return withHooks(stateMachine, options, {});
 }
 
-/** The hooks with which the leader of the store checks the rights to its commands, and replaces the call of a machine by its effects. */
+/** Settings that only the store needs. With the hooks, its leader checks rights and replaces the call of a machine by its effects. */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional"> {
   /** Called once for a node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
+  /**
+   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw, whatever the bytes
+   * are. By default, none can.
+   */
+  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  /**
+   * Promises that all results and answers are plain data of at most 8 MiB, and that nothing changes them later. Then only the member that sends
+   * an object encodes it, instead of every member at once. It must be the same on every member. Default false.
+   */
+  readonly immutableResults?: boolean | undefined;
 }
 
 type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter" | "rights">;
@@ -121,16 +122,9 @@ type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewrite
 export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,
-  { isProvisional, serverOf }: Hooks<Result, Query>,
+  { isProvisional, serverOf, canWait, immutableResults }: Hooks<Result, Query>,
 ): MachineWithClients<Result, Query, Answer, Command> {
-  const {
-    clock = systemClock,
-    maxOutstanding,
-    parseQuery,
-    canWait,
-    immutableResults,
-    ...sessions
-  } = options;
+  const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = immutableResults === true ? encodeImmutable : encodeResult;
   const timeline = new Timeline();
   const server = {

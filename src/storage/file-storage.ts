@@ -17,6 +17,8 @@ export interface FileStorageOptions {
   /**
    * Size of each file of the log in bytes. The files are filled with zeros when they are created, and are reused. From 64 KiB to
    * 1 GiB, default 16 MiB. With less than 512 MiB of space, the files are smaller.
+   *
+   * @internal
    */
   readonly segmentBytes?: number | undefined;
   /**

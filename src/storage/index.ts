@@ -3,6 +3,7 @@
 export { fileStorage } from "./file-storage.ts";
 export type { FileStorageOptions } from "./file-storage.ts";
 export { emptySnapshot, MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
+export type { FoundingRecord } from "../core/founding.ts";
 export type {
   DiskUsage,
   SpaceLevel,

@@ -19,7 +19,11 @@ export class MemoryDisk {
     this.#owner = undefined;
   }
 
-  /** Returns the files of this disk. Each call takes one step of the promise queue. */
+  /**
+   * Returns the files of this disk. Each call takes one step of the promise queue.
+   *
+   * @internal
+   */
   folder(): LogFolder {
     const files = this.#files;
     /** Calls `action` in the next step, if the folder is still open then. */

@@ -44,7 +44,7 @@ export interface DurableStateFixture<Result, Query, Answer> extends StateMachine
   createPlace(): Promise<StatePlace<Result, Query, Answer>>;
 }
 
-/** Returns the cases. Each of them tries `seeds` histories. Results and answers are compared deeply. */
+/** Returns the tests that every `StateMachine` must pass. Each of them tries `seeds` histories. Results and answers are compared deeply. */
 export function stateMachineConformance<Result, Query, Answer>(
   fixture: StateMachineFixture<Result, Query, Answer>,
   seeds: number = 10,

@@ -33,7 +33,7 @@ export interface StorageFixture {
   readonly dispose: () => Promise<void>;
 }
 
-/** Returns the cases. */
+/** Returns the tests that every `Storage` must pass. Each of them calls `createFixture` for empty data. */
 export function storageConformance(
   createFixture: () => Promise<StorageFixture>,
 ): readonly ConformanceCase[] {

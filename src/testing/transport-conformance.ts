@@ -21,7 +21,7 @@ import { isRaftError } from "../errors.ts";
 
 export type { TransportFixture };
 
-/** Returns the cases. `open` creates the harness of a case, which closes everything that it opens. */
+/** Returns the tests that every `Transport` must pass. `open` creates the fixture of a test, which closes everything that it opens. */
 export function transportConformance(open: () => TransportFixture): readonly ConformanceCase[] {
   return casesOf(
     "transport",

@@ -38,6 +38,7 @@ import type {
  */
 export type DeliveryPolicy = (message: PeerMessage, from: string, to: string) => readonly number[];
 
+/** Options of a `MemoryNetwork`. All of them are optional. */
 export interface MemoryNetworkOptions {
   /** Default: the clock of the machine. */
   readonly clock?: Clock | undefined;
@@ -92,10 +93,12 @@ export class MemoryNetwork {
     }
   }
 
+  /** Ends a `cut` in this direction. */
   heal(from: string, to: string): void {
     this.#cuts.delete(linkOf(from, to));
   }
 
+  /** Ends every `cut`. */
   healAll(): void {
     this.#cuts.clear();
   }
@@ -114,7 +117,11 @@ export class MemoryNetwork {
     }
   }
 
-  /** Starts listening. For transports only. */
+  /**
+   * Starts listening. For transports only.
+   *
+   * @internal
+   */
   attach(transport: MemoryTransport): void {
     const { address } = transport;
     if (this.#listenerAt(address) !== undefined) {
@@ -123,7 +130,11 @@ export class MemoryNetwork {
     this.#listening.add(transport);
   }
 
-  /** Stops listening, closes the client connections of the member, and reports it as gone to those that dial it. For transports only. */
+  /**
+   * Stops listening, closes the client connections of the member, and reports it as gone to those that dial it. For transports only.
+   *
+   * @internal
+   */
   detach(transport: MemoryTransport): void {
     if (!this.#listening.delete(transport)) return;
     const { name, nodeId } = transport.context;
@@ -136,11 +147,16 @@ export class MemoryNetwork {
     });
   }
 
+  /** @internal */
   isAttached(transport: MemoryTransport): boolean {
     return this.#listening.has(transport);
   }
 
-  /** Sends a message. For transports only. */
+  /**
+   * Sends a message. For transports only.
+   *
+   * @internal
+   */
   carry(sender: MemoryTransport, message: PeerMessage): void {
     const { name, nodeId } = sender.context;
     // A member cannot send in the name of another one: on a real network, the receiver would notice.
@@ -157,7 +173,11 @@ export class MemoryNetwork {
     }
   }
 
-  /** Implements `Transport.identify`. For transports only. */
+  /**
+   * Implements `Transport.identify`. For transports only.
+   *
+   * @internal
+   */
   async identify(
     sender: MemoryTransport,
     address: string,
@@ -173,7 +193,11 @@ export class MemoryNetwork {
     throw new RaftError(code, reason);
   }
 
-  /** Implements `Transport.relay`. For transports only. */
+  /**
+   * Implements `Transport.relay`. For transports only.
+   *
+   * @internal
+   */
   async relay(
     sender: MemoryTransport,
     ...[{ caller }, name, handler, signal]: Parameters<Transport["relay"]>
@@ -291,6 +315,7 @@ export class MemoryTransport implements Transport {
   #started: Started | undefined;
   #peers: readonly Peer[] = [];
 
+  /** @hidden */
   constructor(network: MemoryNetwork, listen?: string) {
     this.#network = network;
     this.#listen = listen;
@@ -300,10 +325,12 @@ export class MemoryTransport implements Transport {
     return this.#listen ?? this.context.address;
   }
 
+  /** @internal */
   get context(): TransportContext {
     return this.#state().context;
   }
 
+  /** @internal */
   get handler(): TransportHandler {
     return this.#state().handler;
   }
@@ -334,23 +361,33 @@ export class MemoryTransport implements Transport {
     return Promise.resolve();
   }
 
-  /** Whether the other member is in the list of peers, and listens at one of the addresses there. */
+  /**
+   * Whether the other member is in the list of peers, and listens at one of the addresses there.
+   *
+   * @internal
+   */
   dials({ context, address }: MemoryTransport): boolean {
     return this.#peers.some(
       ({ name, addresses }) => name === context.name && addresses.includes(address),
     );
   }
 
+  /** @internal */
   isConnectedTo(other: MemoryTransport): boolean {
     const connectedAt = this.#connected.get(other) ?? -Infinity;
     return this.context.clock.now() < connectedAt + KEEP_ALIVE_MS;
   }
 
+  /** @internal */
   connectTo(other: MemoryTransport): void {
     this.#connected.set(other, this.context.clock.now());
   }
 
-  /** Returns the reason if this member refuses the other one. */
+  /**
+   * Returns the reason if this member refuses the other one.
+   *
+   * @internal
+   */
   refuse(other: MemoryTransport): PeerRefusal | undefined {
     const { context, handler, log } = this.#state();
     const { name, clusterId } = other.context;
@@ -362,10 +399,12 @@ export class MemoryTransport implements Transport {
     return refusal;
   }
 
+  /** @internal */
   receive(message: PeerMessage): void {
     this.handler.onMessage(message);
   }
 
+  /** @internal */
   refusedBy(name: string, refusal: PeerRefusal): void {
     const { handler, log } = this.#state();
     // This subject differs from that in `refuse`: if two members refuse each other, both refusals are logged.
@@ -467,7 +506,11 @@ export class MemoryClientLink implements ClientLink {
   readonly #connections = new Set<MemoryConnection>();
   #closed = false;
 
-  /** `open` returns the client's end of a new connection to the member at an address. */
+  /**
+   * `open` returns the client's end of a new connection to the member at an address.
+   *
+   * @hidden
+   */
   constructor(clock: Clock, open: (address: string, relayTo?: string) => MemoryConnection) {
     this.#clock = clock;
     this.#open = open;

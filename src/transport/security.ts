@@ -35,6 +35,7 @@ export interface Credentials {
   readonly tls?: TlsOptions | undefined;
 }
 
+/** The credentials of a member, and the names that it refuses. */
 export interface MemberCredentials extends Credentials {
   /** Names of tokens or certificates that this member refuses. */
   readonly revoked?: readonly string[] | undefined;

@@ -14,6 +14,7 @@ import { CLIENT_LIMITS } from "./tcp-limits.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
 export interface TcpClientLinkOptions extends Credentials {
+  /** Default: the system clock. */
   readonly clock?: Clock | undefined;
   /** Refuses to connect to members of other clusters. By default every cluster is accepted. */
   readonly clusterId?: string | undefined;

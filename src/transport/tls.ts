@@ -16,6 +16,7 @@ export interface TlsOptions {
    * there is no subjectAltName.
    */
   readonly cert: string | Buffer;
+  /** The private key of the certificate. */
   readonly key: string | Buffer;
   /**
    * The authority that has signed the certificates of all members and clients. The authorities of the operating system are

@@ -179,6 +179,7 @@ test("a semaphore has as many holders as permits", async () => {
 test("a worker gets the jobs of a KvClient with JSON data, and ends each one in its own way", async () => {
   const { front, client } = await start();
   const queue = client.queue("q");
+  await queue.configure({ attemptTimeoutMs: 60_000 });
   const ids = ["done", "failed", "dead", "returned"];
   for (const id of ids) await queue.enqueue({ id, raw: new Uint8Array([1]) }, { id });
   const worker = { lease: await front.grant(), request: 1 };
@@ -193,6 +194,7 @@ test("a worker gets the jobs of a KvClient with JSON data, and ends each one in 
       data: { id, raw: { $bytes: "AQ==" } },
       attempt: 1,
       maxAttempts: 5,
+      attemptTimeoutMs: 60_000,
       idempotencyKey: expect.stringMatching(/^[\da-f-]{36}$/) as string,
     })),
   );

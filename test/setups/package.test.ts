@@ -6,7 +6,8 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { embed, silentLogger } from "../../src/index.ts";
+import { embed } from "../../src/index.ts";
+import { silentLogger } from "../../src/interfaces/logger.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */

@@ -13,7 +13,7 @@ import type {
   Transport,
   TransportContext,
   TransportHandler,
-} from "../../index.ts";
+} from "../../transport/index.ts";
 import { TcpTransport } from "../../transport/tcp.ts";
 import type { MemberCredentials, TcpTransportOptions } from "../../transport/tcp.ts";
 import { withEnvironment } from "../../util/environment.ts";

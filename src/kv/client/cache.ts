@@ -49,7 +49,11 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   readonly #values = new Map<string, Value>();
   #position: Position;
 
-  /** Use `KvClient.cache` instead. */
+  /**
+   * Use `KvClient.cache` instead.
+   *
+   * @hidden
+   */
   constructor(calls: Calls, reader: ChangeReader, { event, position }: Step) {
     this.#calls = calls;
     this.#reader = reader;

@@ -148,7 +148,11 @@ export class KvClient implements AsyncDisposable {
     return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
   }
 
-  /** Use `connect` instead. */
+  /**
+   * Use `connect` instead.
+   *
+   * @hidden
+   */
   constructor(calls: Calls, leases: ClientLeases) {
     // In JavaScript, nothing else prevents `new KvClient(endpoints)`.
     if (!(calls instanceof Calls))
@@ -165,7 +169,7 @@ export class KvClient implements AsyncDisposable {
     allParts.set(this, { calls, ids: this.#ids });
   }
 
-  /** Returns the value of a key. */
+  /** Returns the value of a key, which is `undefined` if the key does not exist. A key has 1 to 1,024 UTF-16 code units. */
   get(key: string, options?: ReadOptions): Promise<KvRead> {
     return this.#store.get(key, fromStored, options);
   }
@@ -181,7 +185,7 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
-   * `RAFT_LOST` if the lease has ended.
+   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue` and `MAX_VALUE_LENGTH`).
    */
   put<Value extends Plain<Value>>(
     key: string,
@@ -381,7 +385,7 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Resolves with a read-only `Map` of all keys with a prefix, which follows every change like a watch. While the cluster is
-   * unavailable, the cache keeps its last values.
+   * unavailable, the cache keeps its last values. Rejects like a read.
    */
   cache(options: CacheOptions): Promise<KvCache> {
     return loadCache(this.#calls, options);
@@ -408,7 +412,10 @@ export class KvClient implements AsyncDisposable {
     return new KvLock(this.#locks, lockFrom(name, options));
   }
 
-  /** Returns a semaphore. Request a permit like a lock. An exclusive lock with the same name waits until all permits are released. */
+  /**
+   * Returns a semaphore. Request a permit like a lock. An exclusive lock with the same name waits until all permits are released. Throws
+   * `RAFT_INVALID_OPTION`.
+   */
   semaphore(name: string, options: SemaphoreOptions): KvLock {
     return new KvLock(this.#locks, semaphoreFrom(name, options));
   }
@@ -440,7 +447,7 @@ export class KvClient implements AsyncDisposable {
     return register(this.#leases, service, options);
   }
 
-  /** Resolves with the instances of a service, which follow the registry like a `cache`. */
+  /** Resolves with the instances of a service, which follow the registry like a `cache`. Rejects like a read. */
   async service(name: string, options?: CallOptions): Promise<KvService> {
     const prefix = prefixOf(name);
     const cache = await this.cache({ ...options, prefix });
@@ -512,29 +519,30 @@ export class KvClient implements AsyncDisposable {
     return setSchedule(this.#store, name, options);
   }
 
-  /** Deletes a schedule. The jobs that it has added remain. */
+  /** Deletes a schedule. The jobs that it has added remain. Rejects like a write. */
   unschedule(name: string, options?: CallOptions): Promise<void> {
     return deleteSchedule(this.#store, name, options);
   }
 
-  /** Returns the queues with their settings and the numbers of their jobs, in order of their names. */
+  /** Returns the queues with their settings and the numbers of their jobs, in order of their names. Rejects like a read. */
   listQueues(options: ListOptions = {}): Promise<readonly KvListedQueue[]> {
     return listQueues(this.#store, options);
   }
 
-  /** Returns which queues are subscribed to which topics, in order of the names of the topics. */
+  /** Returns which queues are subscribed to which topics, in order of the names of the topics. Rejects like a read. */
   listSubscriptions(options: ListOptions = {}): Promise<readonly Subscription[]> {
     return listSubscriptions(this.#store, options);
   }
 
-  /** Returns the schedules in order of their names. */
+  /** Returns the schedules in order of their names. Rejects like a read. */
   listSchedules(options: ListOptions = {}): Promise<readonly KvListedSchedule[]> {
     return listSchedules(this.#store, options);
   }
 
   /**
    * Returns the requests that hold a lock or wait for one, in order of the names of the locks and then of their arrival. Semaphores are
-   * listed, too, and elections as `_election/NAME`. If `limit` is reached, any requests for the last lock can be missing.
+   * listed, too, and elections as `_election/NAME`. If `limit` is reached, any requests for the last lock can be missing. Rejects like a
+   * read.
    */
   listLocks(options: ListLocksOptions = {}): Promise<readonly KvListedLock[]> {
     return listLocks(this.#store, options);
@@ -542,14 +550,15 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Returns the leases, oldest first: those of `grantLease`, and those that clients use for their locks and workers. If `limit` is reached,
-   * any leases can be missing, not only the newest.
+   * any leases can be missing, not only the newest. Rejects like a read.
    */
   listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
     return listLeases(this.#store, options);
   }
 
   /**
-   * Returns the transactions of `twoPhase` that are decided but not finished, oldest first. If `limit` is reached, any of them can be missing.
+   * Returns the transactions of `twoPhase` that are decided but not finished, oldest first. If `limit` is reached, any of them can be
+   * missing. Rejects like a read.
    */
   listTwoPhase(options: ListOptions = {}): Promise<readonly KvListedTwoPhase[]> {
     return listTwoPhase(this.#store, this.#calls, options);

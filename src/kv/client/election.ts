@@ -54,7 +54,11 @@ export class KvElection {
   readonly #lock: LockOfClient;
   readonly #value: StoredValue;
 
-  /** Use `KvClient.election` instead. Throws `RAFT_INVALID_OPTION`. */
+  /**
+   * Use `KvClient.election` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
   constructor(
     requests: LockRequests,
     leases: ClientLeases,

@@ -48,7 +48,11 @@ export class KvLock {
   readonly #requests: LockRequests;
   readonly #lock: LockOfClient;
 
-  /** Use `KvClient.lock` or `KvClient.semaphore` instead. */
+  /**
+   * Use `KvClient.lock` or `KvClient.semaphore` instead.
+   *
+   * @hidden
+   */
   constructor(requests: LockRequests, lock: LockOfClient) {
     this.#requests = requests;
     this.#lock = lock;

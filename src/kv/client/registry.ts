@@ -176,7 +176,11 @@ export class KvService implements Disposable {
   readonly #prefix: string;
   readonly #random: () => number;
 
-  /** Use `KvClient.service` instead. */
+  /**
+   * Use `KvClient.service` instead.
+   *
+   * @hidden
+   */
   constructor(cache: Cache, prefix: string, random: () => number) {
     this.#cache = cache;
     this.#prefix = prefix;

@@ -20,7 +20,9 @@ import type { KvEvent } from "./watch.ts";
 
 /** Options for `KvTable.watch`. Without `key` and `prefix`, it watches the whole table. */
 export interface TableWatchOptions {
+  /** The only key to watch. Not together with `prefix`. */
   readonly key?: string | undefined;
+  /** The beginning of all keys to watch. */
   readonly prefix?: string | undefined;
   /** See `WatchOptions`. */
   readonly after?: LogIndex | undefined;
@@ -36,6 +38,7 @@ export interface TableWrites<Value> {
 
 /** A table as the function of a transaction sees it. */
 export interface TableInTransaction<Value> extends TableWrites<Value> {
+  /** Returns the value of a key, like `TransactionClient.get`. */
   get(key: string): Promise<Value | undefined>;
 }
 
@@ -65,7 +68,11 @@ export class KvTable<Value> {
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
 
-  /** Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`. */
+  /**
+   * Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
   constructor(keys: KeyCalls, calls: Calls, name: string) {
     throwIfInvalid(nameRule("the name of a table", name));
     this.name = name;
@@ -74,10 +81,12 @@ export class KvTable<Value> {
     this.#calls = calls;
   }
 
+  /** Returns the value of a key, like `KvClient.get`. */
   async get(key: string, options?: ReadOptions): Promise<KvRead<Value>> {
     return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
   }
 
+  /** Returns keys of the table with their values, like `KvClient.range`. */
   async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
     const { name } = this;
     const { start = "", end, limit, reverse } = rangeQuery(range);
@@ -94,6 +103,7 @@ export class KvTable<Value> {
     return { ...found, entries } as KvRange<Value>;
   }
 
+  /** Sets the value of a key, like `KvClient.put`. */
   async put(key: string, value: Value, options?: PutOptions): Promise<KvWrite<Value>> {
     return (await this.#keys.put(
       keyIn(this.#prefix, key),
@@ -102,10 +112,12 @@ export class KvTable<Value> {
     )) as KvWrite<Value>;
   }
 
+  /** Deletes a key, like `KvClient.delete`. */
   async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
     return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as KvWrite<Value>;
   }
 
+  /** Sets or deletes a key if its state matches `expected`, like `KvClient.compareAndSet`. */
   async compareAndSet(
     key: string,
     expected: Expectation<Value>,
@@ -121,12 +133,13 @@ export class KvTable<Value> {
     )) as KvWrite<Value>;
   }
 
+  /** Delivers the state of keys of the table, and then every change, like `KvClient.watch`. */
   watch(options: TableWatchOptions = {}): AsyncIterableIterator<KvEvent<Value>> {
     const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
     return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<KvEvent<Value>>;
   }
 
-  /** Without `prefix`, the cache has the whole table. */
+  /** Resolves with a `Map` that follows the table, like `KvClient.cache`. Without `prefix`, it has the whole table. */
   cache(
     options: CallOptions & { readonly prefix?: string | undefined } = {},
   ): Promise<KvCache<Value>> {

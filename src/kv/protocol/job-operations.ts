@@ -28,6 +28,7 @@ export const TOO_MANY_COPIES =
 /** All priorities, the highest first. */
 export const PRIORITIES = ["high", "normal", "low"] as const;
 
+/** The priority of a job; see `JobOptions.priority`. */
 export type JobPriority = (typeof PRIORITIES)[number];
 
 const TEXT = `a text of 1 to ${MAX_KEY_LENGTH} characters without`;

@@ -52,6 +52,7 @@ export const JOB_STATES = [
   "cancelled",
 ] as const;
 
+/** The state of a job; see `KvJobInfo.state`. */
 export type JobState = (typeof JOB_STATES)[number];
 
 /** The states of a job that never runs again. */
@@ -435,9 +436,11 @@ export interface QueueStatus extends QueueSettings {
   /** Number of jobs that are not due yet, or wait for their next attempt. */
   readonly delayed: number;
   readonly running: number;
+  /** Number of dead letters. */
   readonly dead: number;
-  /** Number of jobs that have finished since the queue exists, and of those that were undone. */
+  /** Number of jobs that have finished since the queue was created. */
   readonly finished: number;
+  /** Number of sagas that were undone since the queue was created. */
   readonly undone: number;
   /** Number of workers that can run further jobs. */
   readonly freeWorkers: number;

@@ -211,6 +211,7 @@ export interface RangeQuery extends RangeOptions {
   readonly reverse: boolean;
 }
 
+/** A query for a key or a range, for `RaftNode.read` on a member that runs `kvStore`. */
 export type KvQuery = GetQuery | RangeQuery;
 
 /** A bound need not be a valid key: it can be empty, or longer than a key. */

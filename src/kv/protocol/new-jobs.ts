@@ -105,7 +105,7 @@ export interface MessageOptions {
 }
 
 /** Sends a message to all queues that are subscribed to a topic, as a part of a transaction. */
-export interface KvPublish extends MessageOptions {
+interface KvPublish extends MessageOptions {
   readonly type: "publish";
   readonly topic: string;
   /** Plain data of at most 16 KiB as JSON text. */

@@ -142,4 +142,5 @@ export interface KvRangeAnswer {
   readonly more: boolean;
 }
 
+/** The answer to a `KvQuery`. */
 export type KvAnswer = KvGetAnswer | KvRangeAnswer;

@@ -14,11 +14,13 @@ import { LogState } from "./log-state.ts";
 import { LogReader, recoverLog } from "./recovery.ts";
 import { SLOT_BYTES, snapshotName, Snapshots } from "./snapshots.ts";
 
+/** A damaged place in a file of a data folder. */
 export interface Damage {
   /** Name of the file in the data folder. */
   readonly file: string;
   /** Position of the first damaged byte, or of the chunk that contains it. */
   readonly position: number;
+  /** Says what is wrong. */
   readonly text: string;
 }
 

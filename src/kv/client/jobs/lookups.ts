@@ -37,8 +37,9 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly startedAt: Date | undefined;
   /** When the job has finished or become a dead letter. */
   readonly endedAt: Date | undefined;
-  /** The machine and the process of that attempt. */
+  /** The name of the machine that runs or has run that attempt. */
   readonly host: string | undefined;
+  /** The id of its process. */
   readonly process: number | undefined;
   /** Whether this is a dead letter in a list, and a later job had its id. */
   readonly isSuperseded: boolean;

@@ -62,7 +62,7 @@ export interface QueueOptions {
    * do not count. Default: no limit.
    */
   readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
-  /** Maximum duration of an attempt in milliseconds. An attempt that takes longer has failed. Default: no limit. */
+  /** Maximum duration of an attempt in milliseconds, from 1 up to 100 years. An attempt that takes longer has failed. Default: no limit. */
   readonly attemptTimeoutMs?: number | null | undefined;
   /**
    * The finished jobs that the queue keeps for `get`, `list` and `result`. Despite these limits, it keeps a job for 10 seconds, unless it then
@@ -184,7 +184,11 @@ export class KvQueue<Data = unknown, Result = unknown> {
   readonly #lookups: JobLookups;
   readonly #ids: JobIds;
 
-  /** Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`. */
+  /**
+   * Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
   constructor(leases: ClientLeases, ids: JobIds, name: string) {
     throwIfInvalid(queueRule("the name of a queue", name));
     this.name = name;
@@ -194,7 +198,10 @@ export class KvQueue<Data = unknown, Result = unknown> {
     this.#ids = ids;
   }
 
-  /** Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. */
+  /**
+   * Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. Rejects
+   * like a write, and with `RAFT_INVALID_OPTION`.
+   */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
     const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
@@ -490,7 +497,11 @@ export class KvTopic<Data = unknown> {
   readonly #calls: StoreCalls;
   readonly #ids: JobIds;
 
-  /** Use `KvClient.topic` instead. Throws `RAFT_INVALID_OPTION`. */
+  /**
+   * Use `KvClient.topic` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
   constructor(calls: StoreCalls, ids: JobIds, name: string) {
     throwIfInvalid(queueRule("the name of a topic", name));
     this.name = name;

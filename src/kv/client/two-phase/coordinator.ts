@@ -88,7 +88,11 @@ export function checkTwoPhase(name: string, sources: TwoPhaseSources): void {
 export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
   readonly #shared: Shared;
 
-  /** Use `KvClient.twoPhase` instead. */
+  /**
+   * Use `KvClient.twoPhase` instead.
+   *
+   * @hidden
+   */
   constructor(leases: ClientLeases, ids: JobIds, records: Records, sources: Sources) {
     this.#shared = { leases, ids, records, sources: new Map(Object.entries(sources)) };
   }
