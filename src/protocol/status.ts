@@ -10,12 +10,14 @@ import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-optio
 import { leaderHintRule } from "./responses.ts";
 
 /**
- * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `waitingFor`, `disk` and `space`
+ * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk` and `space`
  * are `undefined`, `traffic` is 0, and `members` only have their `id`, `address` and `learner`.
  */
 export interface RemoteStatus {
   readonly id: string;
   readonly address: string;
+  /** The version of quorate that the node runs, such as `"0.2.0"`, or `"unknown"` in a bundle. */
+  readonly version?: string | undefined;
   /** Random id of the cluster, or `""` if the node has none yet. */
   readonly clusterUid: string;
   /** Name of the state machine: `"quorate/kv"` for the key-value store. */
@@ -83,6 +85,7 @@ const membersRule = arrayOf(
 const statusRule = namedFields({
   id: anyText,
   address: anyText,
+  version: optional(anyText),
   clusterUid: anyText,
   stateMachine: anyText,
   role: oneOf("follower", "pre-candidate", "candidate", "leader"),

@@ -32,6 +32,7 @@ import { badFrame, encodeResponses, MAX_WAITING } from "../protocol/responses.ts
 import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
 import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
 import type { Timeline } from "./timeline.ts";
+import { version } from "../util/version.ts";
 import { TrafficMeter } from "./traffic-meter.ts";
 import type { RemoteStatus, Traffic } from "../protocol/status.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
@@ -391,7 +392,11 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         this.#read(request.id, request.query, request.type);
         return;
       case "status": {
-        const status = { ...this.#host.status(), traffic: trafficOf(this.#shared) };
+        const status = {
+          ...this.#host.status(),
+          traffic: trafficOf(this.#shared),
+          version: version(),
+        };
         const value = packStatus(this.#guard.visibleStatus(status));
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
         return;

@@ -2,8 +2,14 @@
 
 import { createRequire } from "node:module";
 
+let known: string | undefined;
+
 /** Returns the version in `package.json`, or "unknown" if a bundler has put this code into another package. */
 export function version(): string {
+  return (known ??= read());
+}
+
+function read(): string {
   try {
     const manifest: unknown = createRequire(import.meta.url)("quorate/package.json");
     return (manifest as { readonly version: string }).version;

@@ -469,12 +469,12 @@ test("quorate status prints one row per endpoint, also for an unreachable one", 
   const { code, stdout } = await new Program("status", "--endpoints", at).ended;
   const lines = stdout.trimEnd().split("\n");
   expect(lines[0]).toMatch(
-    /^MEMBER +ADDRESS +ROLE +TERM +LEADER +COMMIT +APPLIED +LOG +SNAPSHOT +DISK$/,
+    /^MEMBER +ADDRESS +ROLE +TERM +LEADER +COMMIT +APPLIED +LOG +SNAPSHOT +DISK +VERSION$/,
   );
   const [, leader = ""] = / leader +\d+ +(n\d) /.exec(stdout) ?? [];
   for (const [position, [id, address]] of [...addresses].entries()) {
     const role = id === leader ? "leader" : "follower";
-    const row = `^${id} +${address} +${role} +\\d+ +${leader} +\\d+ +\\d+ +1-\\d+ +(none|at \\d+) +\\d+ MB, .+ free$`;
+    const row = `^${id} +${address} +${role} +\\d+ +${leader} +\\d+ +\\d+ +1-\\d+ +(none|at \\d+) +\\d+ MB, .+ free +\\d+\\.\\d+\\.\\S+$`;
     expect(lines[1 + position]).toMatch(new RegExp(row));
   }
   expect(lines[4]).toMatch(new RegExp(`^- +${free} +unreachable \\(RAFT_CONNECTION_LOST: .*ECONN`));

@@ -435,9 +435,17 @@ test("an application sees the members and the leader, but no diagnostics", async
 
   const visible = [{ id: "n1", address: "n1:1", learner: false, storeId: "", stalled: false }];
   expect(full.traffic.writes).toBeGreaterThan(0);
+  expect(full.version).toMatch(/^\d+\.\d+\.\d+/);
   expect(full.members).not.toEqual(visible);
   const traffic = { writes: 0, writeMs: 0, reads: 0, readMs: 0 };
-  expect(seen).toEqual({ ...full, members: visible, traffic, disk: undefined, space: undefined });
+  expect(seen).toEqual({
+    ...full,
+    members: visible,
+    traffic,
+    version: undefined,
+    disk: undefined,
+    space: undefined,
+  });
   expect(ready?.type === "done" && membersFrom(ready.value)).toEqual(visible);
 });
 

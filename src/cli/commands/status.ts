@@ -49,8 +49,8 @@ export function status(command: Command): void {
   asClient(command, `, and ${READY_TIMEOUT_MS} with --ready`)
     .description(
       `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
-entry that it has applied, the range of its log, its last snapshot, and how much of its disk is used and free. If a member
-does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
+entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
+If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
 commit have been waiting for a source for 5 seconds. The exit code is 1 if no endpoint responds.`,
     )
     .option(
@@ -269,7 +269,9 @@ export function toJson(reply: Report): unknown {
   return { endpoint, reachable: true, through, ...rest, leader: leaderHint ?? null, waitingFor };
 }
 
-const HEADINGS = "MEMBER ADDRESS ROLE TERM LEADER COMMIT APPLIED LOG SNAPSHOT DISK".split(" ");
+const HEADINGS = "MEMBER ADDRESS ROLE TERM LEADER COMMIT APPLIED LOG SNAPSHOT DISK VERSION".split(
+  " ",
+);
 
 function toText(reports: readonly Report[]): string {
   const lines = table([HEADINGS, ...reports.map(rowOf)]).split("\n");
@@ -296,6 +298,7 @@ function rowOf(reply: Report): readonly string[] {
     lastIndex < firstIndex ? "empty" : `${firstIndex}-${lastIndex}`,
     snapshotIndex === 0 ? "none" : `at ${snapshotIndex}`,
     disk === undefined ? "-" : `${sizeOf(disk.usedBytes)}, ${sizeOf(disk.freeBytes)} free`,
+    reply.status.version ?? "-",
   ];
 }
 
