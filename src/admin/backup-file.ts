@@ -11,9 +11,10 @@ import type { CapturedState } from "../interfaces/state-machine.ts";
 import { BlockReader, encodeBlocks } from "../codec/blocks.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
+import { version as packageVersion } from "../util/version.ts";
 
 const FORMAT = "quorate-backup";
-const VERSION = 4;
+const VERSION = 5;
 
 /** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */
 const MAX_BLOCK_BYTES = 16 * 1024 * 1024;
@@ -86,7 +87,7 @@ function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   const [format, version, ...fields] = arrayFrom(decode(bytes));
   if (format !== FORMAT) throw damaged(path, "it is not a backup");
   if (version === VERSION && fields.length === 5) return fields;
-  const problem = `has version ${String(version)} of the format, expected version ${VERSION}`;
+  const problem = `has version ${String(version)} of the format, but quorate ${packageVersion()} reads only version ${VERSION}`;
   throw new RaftError("RAFT_FORMAT_VERSION", `the backup ${path} ${problem}`);
 }
 

@@ -24,7 +24,7 @@ export interface LogRange {
 export interface LogContent {
   readonly id: string;
   readonly clusterId: string;
-  readonly stateMachine: string | undefined;
+  readonly stateMachine: string;
   readonly currentTerm: number;
   readonly votedFor: string | undefined;
   /** The last entry that is known to be committed. Later ones can be committed, too. */
@@ -121,7 +121,7 @@ function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "
 }
 
 /** `stateMachine` is the name in the log. The command of another state machine can look like one of the store. */
-function describeEntry(entry: Entry, stateMachine: string = STORE_NAME): DescribedEntry {
+function describeEntry(entry: Entry, stateMachine: string): DescribedEntry {
   const { index, term, kind } = entry;
   switch (kind) {
     case "no-op":

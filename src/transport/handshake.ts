@@ -23,6 +23,7 @@ import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
 import { integer } from "../util/check-options.ts";
+import { version as packageVersion } from "../util/version.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
@@ -99,7 +100,7 @@ export async function answerHandshake(
   const [role, magic, version, clusterId, expected, ...identity] = parse(await socket.nextFrame());
   if (magic !== MAGIC || version !== WIRE_VERSION) {
     const found = `expected ${MAGIC} with wire version ${WIRE_VERSION}, got ${magic} with ${version}`;
-    const reason = `${found}: use the same version of quorate on both sides`;
+    const reason = `${found}: use the same version of quorate on both sides; the member has ${packageVersion()}`;
     return refuse(socket, "an incompatible program", { code: "RAFT_HANDSHAKE_REFUSED", reason });
   }
   const introduced = role === "peer" ? introducedBy(identity) : undefined;

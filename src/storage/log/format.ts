@@ -17,6 +17,7 @@ import { RaftError } from "../../errors.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
+import { version as packageVersion } from "../../util/version.ts";
 import type { FoundingRecord } from "../../core/founding.ts";
 import type {
   EntryId,
@@ -29,8 +30,8 @@ import type {
 
 /** The header has a page of its own, so that no later write touches it. */
 export const HEADER_BYTES = 4096;
-/** Must change whenever bytes on a disk get another meaning, also those of commands and snapshots of the key-value store. */
-const VERSION = 12;
+/** Version of the files of the log. A build that raises it must still read this one; see docs/versions.md. */
+const VERSION = 13;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);
@@ -43,8 +44,8 @@ export interface SegmentHeader {
   /** Name of the member. */
   readonly name: string;
   readonly storeId: string;
-  /** Name of the state machine. `undefined` if it has none. */
-  readonly stateMachine: string | undefined;
+  /** Name of the state machine. */
+  readonly stateMachine: string;
 }
 
 /** The current snapshot, and the file with its chunks. */
@@ -101,7 +102,7 @@ export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   if (version !== VERSION) {
     throw new RaftError(
       "RAFT_FORMAT_VERSION",
-      `the log has format version ${naturalFrom(version)}, but this library reads only version ${VERSION}`,
+      `the log has format version ${naturalFrom(version)}, but quorate ${packageVersion()} reads only version ${VERSION}: start the version that has written it`,
     );
   }
   return {
@@ -109,7 +110,7 @@ export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
     clusterId: stringFrom(clusterId),
     name: stringFrom(name),
     storeId: stringFrom(storeId),
-    stateMachine: typeof stateMachine === "string" ? stateMachine : undefined,
+    stateMachine: stringFrom(stateMachine),
   };
 }
 

@@ -56,7 +56,7 @@ export class LogInspection {
         clusterId: "",
         name: "",
         storeId: "",
-        stateMachine: undefined,
+        stateMachine: "",
       }
     );
   }
@@ -84,7 +84,7 @@ export class LogInspection {
    * there is one.
    */
   async verify(): Promise<RaftError | undefined> {
-    const { clusterId, name, storeId, stateMachine = "" } = this.header;
+    const { clusterId, name, storeId, stateMachine } = this.header;
     const folder = this.#folder;
     const names = await folder.list();
     // The member would create a new log.

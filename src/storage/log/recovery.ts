@@ -65,7 +65,7 @@ function compareIdentity(
       `this data belongs to member "${name}", not to "${expected.name}"`,
     );
   }
-  if (stateMachine !== undefined && stateMachine !== expected.stateMachine) {
+  if (stateMachine !== expected.stateMachine) {
     throw new RaftError(
       "RAFT_WRONG_STATE_MACHINE",
       `this data belongs to the state machine "${stateMachine}", not to "${expected.stateMachine}": use the program that has written it, or another folder`,

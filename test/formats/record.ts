@@ -1,0 +1,218 @@
+/** `npm run formats:record` records the formats of this build in a new folder, whose name is the version in `package.json`. */
+
+import { cp, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
+import { join } from "node:path";
+import { readBackup, writeBackup } from "../../src/admin/backup-file.ts";
+import { foundCluster } from "../../src/admin/recovery.ts";
+import { MemberClient } from "../../src/client/member-client.ts";
+import { encode } from "../../src/codec/msgpack.ts";
+import { storeIn } from "../../src/embed/data-folder.ts";
+import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import { decodeCommand, FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
+import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
+import { RaftNode } from "../../src/node/node.ts";
+import { payloadIn } from "../../src/protocol/sessions.ts";
+import { fileStorage } from "../../src/storage/file-storage.ts";
+import { createToken } from "../../src/transport/secret.ts";
+import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
+import { version } from "../../src/util/version.ts";
+import { closeAll } from "../transport/fixtures.ts";
+import { captureHandshakes, fieldsIn, withServer } from "./handshakes.ts";
+import { FORMATS } from "./messages.ts";
+import {
+  BACKUP,
+  bytesOf,
+  clockAt,
+  hexOf,
+  IDENTITY,
+  MEMBER,
+  plain,
+  RECORDED_AT,
+  Replay,
+  ROOT,
+  seats,
+  SECRET,
+  SEGMENT_BYTES,
+} from "./recording.ts";
+import type { Recording } from "./recording.ts";
+import { fillStore } from "./scenario.ts";
+
+type Commands = readonly Omit<Recording["history"][0], "result">[];
+
+/** The files that a start creates again. */
+const WITHOUT_DATA = /\/(ballast.*|LOCK|LOG|LOG\.old|flock)$/;
+
+const storageIn = (folder: string) => fileStorage(folder, { segmentBytes: SEGMENT_BYTES });
+
+/** Writes the folder of a member and its backup. Returns the commands that the member has applied. */
+async function runMember(target: string): Promise<Pick<Recording, "ids"> & { commands: Commands }> {
+  const folder = join(target, "member");
+  const clock = clockAt(RECORDED_AT);
+  const store = storeIn(folder, { clock, machines: [seats] });
+  const applied: AppliedCommand[] = [];
+  const apply = store.stateMachine.apply.bind(store.stateMachine);
+  store.stateMachine.apply = (commands) => {
+    applied.push(...commands.map((each) => ({ ...each, payload: Buffer.from(each.payload) })));
+    return apply(commands);
+  };
+  const { id } = MEMBER;
+  // The port is free again when the server has ended.
+  const address = await withServer(
+    () => undefined,
+    async (free) => free,
+  );
+  const node = await RaftNode.start({
+    id,
+    members: [{ id, address }],
+    storage: storageIn(folder),
+    transport: new TcpTransport({ secret: SECRET }),
+    snapshot: { everyEntries: 60, keepEntries: 5 },
+    clock,
+    ...store,
+  });
+  const link = new TcpClientLink({ secret: createToken(SECRET, "shop") });
+  const client = KvClient.connect({ endpoints: [address], link, clock, leaseTtlMs: 86_400_000 });
+  const ids = await fillStore(client);
+
+  const operator = MemberClient.connect(address, {
+    link: new TcpClientLink({ secret: SECRET }),
+    clock,
+  });
+  const state = await operator.backup();
+  await writeBackup(join(target, BACKUP), { ...state, createdAt: clock.wallTime() });
+  await node.stop();
+  if (applied.some(({ index }) => index > state.index))
+    throw new Error("the member has applied a command after the backup: run this again");
+  const commands = applied.map(({ index, term, time, payload }) => ({
+    index,
+    term,
+    time,
+    bytes: hexOf(payload),
+  }));
+  return { ids, commands };
+}
+
+/** Adds the traces of two events that a single member never has: an entry that was replaced, and a restart of LevelDB, which writes a table file. */
+async function age(folder: string): Promise<void> {
+  const storage = storageIn(folder);
+  const { state, storeId } = await storage.open(IDENTITY);
+  const [index, term, time] = [state.lastIndex + 1, state.hardState.currentTerm, state.lastTime];
+  const nothing = {
+    hardState: undefined,
+    truncateFrom: undefined,
+    entries: [],
+    snapshot: undefined,
+    compactTo: undefined,
+  };
+  const entry = { kind: "no-op", index, term, time, encoded: undefined } as const;
+  await storage.write({ ...nothing, sequence: 1, entries: [entry] });
+  await storage.write({ ...nothing, sequence: 2, truncateFrom: index });
+  await storage.close();
+  const { durable } = storeIn(folder).stateMachine;
+  await durable?.open(storeId);
+  await durable?.close();
+}
+
+/** Returns examples of each query. The compiler asks for an example of a new one. */
+function queriesAfter(commands: Commands): readonly (readonly [kind: string, query: unknown])[] {
+  const decoded = commands.map(({ bytes }) =>
+    decodeCommand(payloadIn(bytesOf(bytes)) ?? new Uint8Array(), FORMAT_VERSION),
+  );
+  const lock = decoded
+    .filter((each) => each?.type === "acquire")
+    .find(({ name }) => name === "held");
+  const worker = decoded.findLast((each) => each?.type === "work");
+  if (lock === undefined || worker === undefined) throw new Error("a command is missing");
+  const limit = 100;
+  const examples: { readonly [Each in MachineQuery as Each["type"]]: Omit<Each, "type"> } = {
+    get: { key: "json" },
+    range: { start: "a", end: "z", limit, reverse: true },
+    leases: { limit },
+    locks: { limit },
+    request: { name: lock.name, lease: lock.lease, request: lock.request },
+    worker: { lease: worker.lease, request: worker.request, after: 0, aborts: 0 },
+    "dead-letters": { queue: "sums", after: 0, wait: false },
+    queues: { limit },
+    jobs: { queue: "mail", limit },
+    job: { queue: "sums", id: "done" },
+    schedules: { limit },
+    subscriptions: {},
+    changes: { after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false },
+    call: { machine: "seats", name: "owner", arguments: ["A1"] },
+  };
+  const all = Object.entries(examples).map(
+    ([type, fields]) => [type, { type, ...fields }] as const,
+  );
+  return [...all, ["get", "text"]];
+}
+
+async function record(target: string): Promise<void> {
+  const { ids, commands } = await runMember(target);
+  await age(join(target, "member"));
+  await foundCluster(
+    storageIn(join(target, "restored")),
+    MEMBER,
+    await readBackup(join(target, BACKUP)),
+  );
+
+  const replay = new Replay();
+  const history = [];
+  for (const command of commands) history.push({ ...command, result: await replay.apply(command) });
+  const queries = [];
+  for (const [kind, query] of queriesAfter(commands)) {
+    const bytes = hexOf(encode(query));
+    queries.push({ kind, bytes, answer: await replay.ask(bytes) });
+  }
+  const handshakes = (await captureHandshakes()).map((frame) => ({
+    kind: fieldsIn(frame)[0] ?? "",
+    bytes: hexOf(frame),
+  }));
+  await closeAll();
+  const messages = Object.entries(FORMATS).flatMap(([format, { examples, decode }]) =>
+    examples.map(([kind, bytes]) => ({
+      format,
+      kind,
+      bytes: hexOf(bytes),
+      value: plain(decode(bytes)),
+    })),
+  );
+  const token = createToken(SECRET, "shop");
+  await writeFile(
+    join(target, "recording.json"),
+    textOf({ token, ids, handshakes, messages, history, queries }),
+  );
+}
+
+/** Returns JSON with one line for each item of a list. */
+function textOf(recording: Recording): string {
+  const parts = Object.entries(recording).map(([name, value]) => {
+    if (!Array.isArray(value)) return `"${name}": ${JSON.stringify(value)}`;
+    return `"${name}": [\n${value.map((item) => JSON.stringify(item)).join(",\n")}\n]`;
+  });
+  return `{\n${parts.join(",\n")}\n}\n`;
+}
+
+const target = join(ROOT, version());
+if (existsSync(target))
+  throw new Error(
+    `${target} exists, and a released recording never changes: raise the version in package.json`,
+  );
+
+// Leases contain the name of the machine.
+os.hostname = () => "recorder";
+syncBuiltinESMExports();
+
+const temporary = await mkdtemp(join(os.tmpdir(), "quorate-formats-"));
+try {
+  await record(temporary);
+  await cp(temporary, target, { recursive: true, filter: (path) => !WITHOUT_DATA.test(path) });
+} finally {
+  await rm(temporary, { recursive: true });
+}
+process.stdout.write(`recorded ${target}\n`);
+// The client still waits for its lock and its job.
+process.exit();

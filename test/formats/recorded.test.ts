@@ -1,0 +1,277 @@
+/** Tests that this build keeps the promises of docs/versions.md to each recorded version. CONTRIBUTING.md says how to record one. */
+
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, describe, expect, onTestFinished, test } from "vitest";
+import { readBackup } from "../../src/admin/backup-file.ts";
+import { verifyLog } from "../../src/admin/log.ts";
+import { foundCluster } from "../../src/admin/recovery.ts";
+import { storeIn } from "../../src/embed/data-folder.ts";
+import type { Tables } from "../../src/interfaces/tables.ts";
+import { KvClient } from "../../src/kv/client/client.ts";
+import { saga } from "../../src/kv/client/jobs/saga.ts";
+import { queries } from "../../src/kv/protocol/queries.ts";
+import { kvStore } from "../../src/kv/store.ts";
+import { stateAtEnd } from "../../src/node/members/recovery.ts";
+import { RaftNode } from "../../src/node/node.ts";
+import { fileStorage } from "../../src/storage/file-storage.ts";
+import { HEADER_BYTES, recordAt, seedOf } from "../../src/storage/log/format.ts";
+import type { Change } from "../../src/storage/log/format.ts";
+import { memoryTables } from "../../src/tables/memory.ts";
+import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { createToken } from "../../src/transport/secret.ts";
+import { version as currentVersion } from "../../src/util/version.ts";
+import { FakeSource } from "../kv/support/fake-source.ts";
+import { closeAll, TestNode } from "../transport/fixtures.ts";
+import { answerTo, fieldsIn, withServer } from "./handshakes.ts";
+import { FORMATS } from "./messages.ts";
+import {
+  BACKUP,
+  bytesOf,
+  clockAt,
+  FOLDERS,
+  hexOf,
+  IDENTITY,
+  MEMBER,
+  plain,
+  RECORDED_AT,
+  recordedVersions,
+  recordingOf,
+  recordsIn,
+  Replay,
+  ROOT,
+  seats,
+  SECRET,
+  SEGMENT_BYTES,
+} from "./recording.ts";
+
+afterEach(closeAll);
+
+const versions = recordedVersions();
+const storageIn = (folder: string) => fileStorage(folder, { segmentBytes: SEGMENT_BYTES });
+
+async function recordsOf(version: string): Promise<Record<string, string>> {
+  return await recordsIn((await readBackup(join(ROOT, version, BACKUP))).chunks);
+}
+
+/** Returns a new data folder: a copy of a recorded one, or the result of restoring the recorded backup. */
+async function folderFrom(version: string, source: string): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-formats-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const path = join(ROOT, version, source);
+  if (source === BACKUP) await foundCluster(storageIn(folder), MEMBER, await readBackup(path));
+  else cpSync(path, folder, { recursive: true });
+  return folder;
+}
+
+/** Starts a member one day after the recording. */
+async function clientOf(folder: string): Promise<KvClient> {
+  const clock = clockAt(RECORDED_AT + 86_400_000);
+  const network = new MemoryNetwork({ clock });
+  const { id, address } = MEMBER;
+  const node = await RaftNode.start({
+    id,
+    members: [{ id, address }],
+    storage: storageIn(folder),
+    transport: network.transport(address),
+    clock,
+    ...storeIn(folder, { clock, machines: [seats], commandTimeoutMs: 30_000 }),
+  });
+  const link = network.clientLink("client");
+  const client = KvClient.connect({ endpoints: [address], link, clock, timeoutMs: 30_000 });
+  onTestFinished(async () => {
+    await client.close();
+    await node.stop();
+  });
+  return client;
+}
+
+describe.each(versions)("the recording of %s", (version) => {
+  const { messages, handshakes, history, ids, token, ...recording } = recordingOf(version);
+
+  test.each(messages)(
+    "the $format $kind is decoded to the same value",
+    ({ format, bytes, value }) => {
+      expect(plain(FORMATS[format]?.decode(bytesOf(bytes)))).toMatchObject(value);
+    },
+  );
+
+  test("this build sends each message with the same bytes, so that the recorded version can read it", () => {
+    // A status can get more fields.
+    const changed = messages.filter(
+      ({ format, bytes }) =>
+        format !== "status" &&
+        !FORMATS[format]?.examples.some(([, example]) => hexOf(example) === bytes),
+    );
+    expect(changed).toEqual([]);
+  });
+
+  test.each(handshakes.filter(({ kind }) => kind !== "welcome" && kind !== "refused"))(
+    "a member accepts the handshake $kind",
+    async ({ bytes }) => {
+      expect(fieldsIn(await answerTo(bytesOf(bytes)))[0]).toBe("welcome");
+    },
+  );
+
+  test.each([
+    ["welcome", { name: "n2", nodeId: "n2/a", clusterUid: "uid", stateMachine: "counter" }],
+    ["refused", { code: "RAFT_WRONG_CLUSTER" }],
+  ])("a member understands the answer %s to its handshake", async (kind, expected) => {
+    const answer = bytesOf(handshakes.find((each) => each.kind === kind)?.bytes ?? "");
+    const { transport } = await TestNode.start("n1");
+    const outcome = await withServer(
+      (socket) => socket.once("data", () => socket.write(answer)),
+      (address) =>
+        transport.identify(address, new AbortController().signal).catch((error: unknown) => error),
+    );
+    expect(outcome).toMatchObject(expected);
+  });
+
+  test("the same secret gives the same token", () => {
+    expect(createToken(SECRET, "shop")).toBe(token);
+  });
+
+  test("the same commands give the same results, records and answers, as a mixed cluster needs", async () => {
+    const replay = new Replay();
+
+    for (const command of history)
+      expect(await replay.apply(command), `entry ${command.index}`).toEqual(command.result);
+
+    expect(await recordsIn(replay.machine.snapshot())).toEqual(await recordsOf(version));
+    for (const { kind, bytes, answer } of recording.queries)
+      expect(await replay.ask(bytes), `query ${kind}`).toMatchObject(answer);
+  });
+
+  test.each(FOLDERS)(
+    "the folder %s is intact, and has the records of the backup",
+    async (source) => {
+      const folder = await folderFrom(version, source);
+      expect(await verifyLog(folder)).toMatchObject({ damage: [], failure: undefined });
+      const storage = storageIn(folder);
+      const { stateMachine } = storeIn(folder);
+      onTestFinished(async () => {
+        await stateMachine.durable?.close();
+        await storage.close();
+      });
+
+      const { state, storeId } = await storage.open(IDENTITY);
+      const stateIndex = await stateMachine.durable?.open(storeId);
+      const { chunks } = await stateAtEnd(storage, state, stateMachine, stateIndex);
+
+      expect(await recordsIn(chunks)).toEqual(await recordsOf(version));
+    },
+  );
+
+  test.each([...FOLDERS, BACKUP])(
+    "a member that starts from %s goes on with the unfinished work",
+    async (source) => {
+      const client = await clientOf(await folderFrom(version, source));
+
+      const keys = ["text", "number", "json", "expiring", "expired", "leased"];
+      const values = await Promise.all(keys.map(async (key) => (await client.get(key)).value));
+      expect(values).toEqual(["grüße!", -1.5, { list: [1, null, true] }, "v", undefined, "v"]);
+      expect(await client.use(seats).owner("A1")).toBe("ann");
+      expect(await client.queue("sums").result("done")).toBe(42);
+      expect(await client.queue("sums").get("dead")).toMatchObject({
+        state: "dead",
+        error: "no sum",
+      });
+      expect(await client.listSchedules()).toMatchObject([{ name: "rarely" }, { name: "yearly" }]);
+
+      expect(await client.lock("held").tryAcquire()).toBeUndefined();
+      for (const { id } of await client.listLeases())
+        if (id <= (history.at(-1)?.index ?? 0)) await client.revokeLease(id);
+      expect(await client.lock("held").tryAcquire()).toBeDefined();
+      expect((await client.get("leased")).value).toBeUndefined();
+
+      const mail = client.queue("mail");
+      void mail.work(({ data }) => data);
+      await mail.resume();
+      const results = ["first", "blocked", "grouped", "published"].map((id) => mail.result(id));
+      expect(await Promise.all(results)).toEqual([1, 2, 3, 6]);
+      expect(await mail.status()).toMatchObject({ waiting: 0, delayed: 2 });
+
+      const step = await new Promise((resolve) => {
+        const steps = saga([
+          { name: "flight", run: () => resolve("the first step has run again") },
+          { name: "hotel", run: (_, context) => resolve(context) },
+        ]);
+        void client.queue("trips").work(steps);
+      });
+      expect(step).toMatchObject({
+        idempotencyKey: ids.idempotencyKey,
+        results: { flight: "booked" },
+      });
+
+      const sources = { orders: new FakeSource(), stock: new FakeSource() };
+      sources.stock.changes.set(ids.twoPhase, ["item"]);
+      expect(await client.listTwoPhase()).toMatchObject([{ id: ids.twoPhase, pending: ["stock"] }]);
+      void client.twoPhase("shop", sources).recover();
+      await expect.poll(() => sources.stock.rows, { timeout: 30_000 }).toEqual(["item"]);
+    },
+  );
+});
+
+describe("the recordings are complete (if not, raise the version and run npm run formats:record)", () => {
+  const recordings = versions.map(recordingOf);
+
+  test("the version in package.json has a recording and a section in the changelog", () => {
+    const changelog = readFileSync(join(ROOT, "../../CHANGELOG.md"), "utf8");
+    expect(versions).toContain(currentVersion());
+    expect(changelog).toContain(`\n## ${currentVersion()}`);
+  });
+
+  test("each kind of message, command and query is recorded", () => {
+    const kinds = [
+      ...Object.entries(FORMATS).flatMap(([format, { examples }]) =>
+        examples.map(([kind]) => `${format} ${kind}`),
+      ),
+      ...Object.keys(queries).map((kind) => `query ${kind}`),
+    ];
+    const recorded = recordings.flatMap((each) => [
+      ...each.messages.map(({ format, kind }) => `${format} ${kind}`),
+      ...each.queries.map(({ kind }) => `query ${kind}`),
+    ]);
+    expect(kinds.filter((kind) => !recorded.includes(kind))).toEqual([]);
+  });
+
+  test("each table of the store has a recorded record", async () => {
+    const names: string[] = [];
+    const tables: Tables = memoryTables();
+    const create = tables.table.bind(tables);
+    tables.table = (name, codec) => (names.push(name), create(name, codec));
+    kvStore({ tables });
+
+    const paths = (await Promise.all(versions.map(recordsOf))).flatMap(Object.keys);
+
+    // The table with the format version is empty in version 1.
+    const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
+    expect(empty).toEqual(["format"]);
+  });
+
+  test("each kind of change of the log is recorded, and so are a snapshot file and a table file of LevelDB", () => {
+    const files = readdirSync(ROOT, { recursive: true, encoding: "utf8" });
+    const segments = files.filter((name) => name.includes("/segment-"));
+
+    const changes = segments.flatMap((name) => changesIn(readFileSync(join(ROOT, name))));
+
+    const kinds = Object.keys(changes[0] ?? {}) as (keyof Change)[];
+    expect(kinds).toContain("entries");
+    expect(kinds.filter((kind) => changes.every((each) => each[kind] === undefined))).toEqual([]);
+    expect(files).toContainEqual(expect.stringContaining("/log/snapshot-"));
+    expect(files).toContainEqual(expect.stringMatching(/\.ldb$/));
+  });
+});
+
+function changesIn(segment: Uint8Array): readonly Change[] {
+  const changes: Change[] = [];
+  const seed = seedOf(segment);
+  for (
+    let found = recordAt(segment, HEADER_BYTES, seed);
+    found;
+    found = recordAt(segment, found.next, seed)
+  )
+    changes.push(...found.changes);
+  return changes;
+}

@@ -1,0 +1,141 @@
+/** The files of a recording, and the code that both the recorder and the tests need. */
+
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { decode } from "../../src/codec/msgpack.ts";
+import { systemClock } from "../../src/interfaces/clock.ts";
+import type { Clock } from "../../src/interfaces/clock.ts";
+import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
+import { unpackQuery } from "../../src/kv/protocol/queries.ts";
+import { kvStore } from "../../src/kv/store.ts";
+import { decodeSnapshot } from "../../src/tables/records.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+
+/** This folder has a subfolder for each recorded version. */
+export const ROOT = fileURLToPath(new URL(".", import.meta.url));
+
+/** The data folders of a recording: that of a member, and the result of restoring its backup, which has a snapshot file. */
+export const FOLDERS = ["member", "restored"] as const;
+export const BACKUP = "quorate.backup";
+
+export const MEMBER = { clusterId: "quorate", id: "n1", address: "n1:1" };
+export const IDENTITY = {
+  ...MEMBER,
+  name: MEMBER.id,
+  stateMachine: STORE_NAME,
+  newStoreId: "0".repeat(32),
+};
+export const SEGMENT_BYTES = 64 * 1024;
+
+/** It only protects the recorded token. */
+export const SECRET = "the-secret-of-the-recorded-formats";
+
+/** The wall time at which each recording begins. */
+export const RECORDED_AT = Date.UTC(2030, 0, 15);
+
+export const seats = defineMachine("seats", {
+  tables: { owners: table<string>() },
+  commands: {
+    reserve({ owners }, seat: string, user: string) {
+      if (owners.has(seat)) throw new Error("taken");
+      owners.set(seat, user);
+    },
+  },
+  queries: { owner: ({ owners }, seat: string) => owners.get(seat) },
+});
+
+/** The content of the file `recording.json`. All bytes are hexadecimal digits, and all values are results of `plain`. */
+export interface Recording {
+  readonly token: string;
+  /** The first frame of a connection, by its first field. */
+  readonly handshakes: readonly { readonly kind: string; readonly bytes: string }[];
+  readonly messages: readonly {
+    readonly format: string;
+    readonly kind: string;
+    readonly bytes: string;
+    readonly value: object;
+  }[];
+  /** All commands that the member has applied, with their results. */
+  readonly history: readonly (Omit<AppliedCommand, "payload"> & {
+    readonly bytes: string;
+    readonly result: object;
+  })[];
+  /** Queries after the last command, with their answers. */
+  readonly queries: readonly {
+    readonly kind: string;
+    readonly bytes: string;
+    readonly answer: object;
+  }[];
+  /** The texts that other systems have seen, and that must stay the same. */
+  readonly ids: { readonly twoPhase: string; readonly idempotencyKey: string };
+}
+
+export function recordedVersions(): readonly string[] {
+  return readdirSync(ROOT).filter((name) => /^\d/.test(name));
+}
+
+export function recordingOf(version: string): Recording {
+  return JSON.parse(readFileSync(join(ROOT, version, "recording.json"), "utf8")) as Recording;
+}
+
+export const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+export const bytesOf = (hex: string): Uint8Array => Buffer.from(hex, "hex");
+
+/** Converts a value to JSON data. Leaves out fields that are `undefined`, and the cached encoding of a log entry. */
+export function plain(value: unknown): object {
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, name, each) {
+    const original = this[name];
+    if (name === "encoded" && "kind" in this) return undefined;
+    if (original instanceof Uint8Array) return { hex: hexOf(original) };
+    if (original instanceof Error) return { ...(each as object), message: original.message };
+    return typeof each === "bigint" ? String(each) : each;
+  });
+  return JSON.parse(text) as object;
+}
+
+/** Returns the real clock with another wall time, so that the date of a test does not matter. */
+export function clockAt(wallTime: number): Clock {
+  const offset = wallTime - Date.now();
+  return {
+    now: () => systemClock.now(),
+    wallTime: () => Date.now() + offset,
+    setTimer: (delayMs, callback) => systemClock.setTimer(delayMs, callback),
+    defer: (callback) => systemClock.defer(callback),
+    soon: (callback) => systemClock.soon(callback),
+  };
+}
+
+/** Returns the bytes of each record of a snapshot by its path, which begins with the name of its table. */
+export async function recordsIn(
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<Record<string, string>> {
+  const records: Record<string, string> = {};
+  for await (const block of decodeSnapshot(chunks))
+    for (const [path, value] of block) records[path] = hexOf(value);
+  return records;
+}
+
+/** A store in memory whose clock stands still. It gets commands and queries as bytes. */
+export class Replay {
+  readonly #store = kvStore({ clock: new ManualClock() });
+  readonly machine = this.#store.stateMachine as StateMachine;
+  #last = { index: 0, term: 0, time: 0 };
+
+  async apply({ bytes, ...moment }: Omit<Recording["history"][0], "result">): Promise<object> {
+    const { index, term, time } = moment;
+    this.#last = { index, term, time };
+    const [result] = await this.machine.apply([{ index, term, time, payload: bytesOf(bytes) }]);
+    return plain(result);
+  }
+
+  /** Only checks the query of a machine, because the server answers it. */
+  async ask(bytes: string): Promise<object> {
+    const query = unpackQuery(decode(bytesOf(bytes)));
+    // Only a leader answers the query of a worker.
+    this.#store.whileLeading({ ...this.#last, formatVersion: undefined });
+    return query.type === "call" ? {} : plain(await this.machine.query?.(query, this.#last.index));
+  }
+}
