@@ -33,7 +33,13 @@ const filesIn = (folder: string): readonly string[] =>
   );
 const FOLDERS = ["src", "sim", "bench", "test", "docs", "examples", "deploy"];
 const paths = FOLDERS.flatMap(filesIn);
-const documents = ["README.md", "CHANGELOG.md", ...paths.filter((path) => path.endsWith(".md"))];
+const documents = [
+  "README.md",
+  "CHANGELOG.md",
+  "CONTRIBUTING.md",
+  "SECURITY.md",
+  ...paths.filter((path) => path.endsWith(".md")),
+];
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
   readonly scripts: Record<string, string>;
   readonly exports: Record<string, { readonly default?: string }>;
