@@ -1,9 +1,9 @@
-/** Opens LevelDB databases (npm package `level`) after checking their files, and converts their errors. */
+/** Opens LevelDB databases (npm package `classic-level`) after checking their files, and converts their errors. */
 
 import { open, readdir, realpath, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
-import type { Level } from "level";
+import type { ClassicLevel, DatabaseOptions } from "classic-level";
 import { cannotLoad, isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
 import { createFolder, lockFolder } from "../util/folders.ts";
 import { verify } from "../storage/checks.ts";
@@ -18,12 +18,7 @@ const FREE_DESCRIPTORS = 32;
 
 const READ_BYTES = 1024 * 1024;
 
-/** The types of `level` lack these methods, because they do not exist in browsers. */
-type Database = Level<string, Uint8Array> & {
-  approximateSize<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<number>;
-  compactRange<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<void>;
-  getProperty(name: string): string;
-};
+type Database = ClassicLevel<string, Uint8Array>;
 
 /** An open database in a locked folder. */
 export interface Opened {
@@ -37,7 +32,7 @@ export interface Opened {
  */
 export async function openLevel(
   path: string,
-  options: NonNullable<ConstructorParameters<typeof Level<string, Uint8Array>>[1]>,
+  options: DatabaseOptions<string, Uint8Array>,
   prepare: () => Promise<void> = () => checkDatabaseFiles(path),
 ): Promise<Opened> {
   let unlock: (() => void) | undefined;
@@ -46,13 +41,13 @@ export async function openLevel(
     unlock = lockFolder(path);
     if (unlock === undefined) throw locked(path);
     // A static import would already fail when a bundle is loaded, without an explanation.
-    const level = await import("level").catch((cause: unknown) => {
-      throw cannotLoad("level", cause);
+    const level = await import("classic-level").catch((cause: unknown) => {
+      throw cannotLoad("classic-level", cause);
     });
     await prepare();
     // LevelDB takes a lock of its own. Within one process it compares only the names.
     const settings = { ...(await sizesFor(path)), ...options };
-    const database = new level.Level(await realpath(path), settings) as Database;
+    const database: Database = new level.ClassicLevel(await realpath(path), settings);
     await database.open();
     return { database, unlock };
   } catch (error) {
