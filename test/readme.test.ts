@@ -87,11 +87,13 @@ test("the first program of the README consists of the two files of its example, 
   expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
 });
 
+/** Returns the first three cells of each row of the tables in a text, without padding. */
+const rowsIn = (text: string): readonly string[] =>
+  [...text.matchAll(/^\|(.*?)\|(.*?)\|(.*?)\|/gm)]
+    .map(([, ...cells]) => cells.join(" | ").replaceAll(/ +/g, " ").trim())
+    .filter((row) => !row.includes("--"));
+
 test("the table of speed in the README has the figures of the benchmark", () => {
-  const rowsIn = (text: string): readonly string[] =>
-    [...text.matchAll(/^\|(.*?)\|(.*?)\|(.*?)\|/gm)]
-      .map(([, ...cells]) => cells.join(" | ").replaceAll(/ +/g, " ").trim())
-      .filter((row) => !row.includes("--"));
   const rows = rowsIn(readme);
   expect(rows.length).toBeGreaterThan(3);
   expect(rowsIn(textOf("docs/benchmark.md"))).toEqual(expect.arrayContaining([...rows]));
