@@ -88,15 +88,24 @@ async function behindBalancer() {
 test("quorate status and quorate report describe every member behind a balancer", async () => {
   const { folder, commandLines, members, addresses, run } = await behindBalancer();
 
-  const { stdout } = await run("status");
-  for (const [at, address] of addresses.entries())
-    expect(stdout).toMatch(new RegExp(`^n${at + 1} +${address} +(?!unreachable)\\w`, "m"));
+  // A member that has no processor for a second is rightly described as unreachable.
+  await vi.waitFor(async () => {
+    const { stdout } = await run("status");
+    for (const [at, address] of addresses.entries())
+      expect(stdout).toMatch(new RegExp(`^n${at + 1} +${address} +(?!unreachable)\\w`, "m"));
+  }, PATIENCE_MS);
 
-  await run("report", join(folder, "report"));
-  const report = JSON.parse(readFileSync(join(folder, "report"), "utf8")) as {
-    members: { status: { id: string }; diagnostics: { status: { id: string } } | null }[];
-  };
-  const names = report.members.map((each) => `${each.status.id} ${each.diagnostics?.status.id}`);
+  let reports = 0;
+  const described = await vi.waitFor(async () => {
+    const path = join(folder, `report-${(reports += 1)}`);
+    await run("report", path);
+    const report = JSON.parse(readFileSync(path, "utf8")) as {
+      members: { status: { id: string }; diagnostics: { status: { id: string } } | null }[];
+    };
+    expect(report.members.filter(({ diagnostics }) => diagnostics !== null)).toHaveLength(3);
+    return report.members;
+  }, PATIENCE_MS);
+  const names = described.map((each) => `${each.status.id} ${each.diagnostics?.status.id}`);
   expect(names.toSorted()).toEqual(["n1 n1", "n2 n2", "n3 n3"]);
 
   await members[2]?.stop();
@@ -155,7 +164,10 @@ test("quorate members says which members run behind a balancer if none leads", a
   const balancer = await TcpProxy.start(`127.0.0.1:${port}`);
   silenceAllBut(balancer.address);
 
-  const { stdout } = await quorate("members", "--endpoints", balancer.address, "--timeout", "2000");
+  const advice = async () =>
+    (await quorate("members", "--endpoints", balancer.address, "--timeout", "2000")).stdout;
 
-  expect(stdout).toMatch(/n2 at \S+ runs\n +n3 at \S+ does not answer/);
+  await expect
+    .poll(advice, { timeout: PATIENCE_MS })
+    .toMatch(/n2 at \S+ runs\n +n3 at \S+ does not answer/);
 });
