@@ -16,7 +16,7 @@ const USAGE = `usage: npm run explore -- [options]
 
   --nodes N        number of nodes, 2 to 4 (3)
   --timeouts N     election timeouts of all nodes together (2)
-  --heartbeat-intervals N   heartbeats of leaders, each with the check of CheckQuorum (0)
+  --heartbeats N   heartbeats of leaders, each with the check of CheckQuorum (0)
   --proposals N    commands (0)
   --crashes N      crashes, each with a restart (1)
   --wipes N        lost disks; the cluster does not admit the new ones (0)

@@ -11,9 +11,9 @@ import type { Mutant } from "./mutant.ts";
 /** The sets of bounds. Events that a set does not mention are those of `DEFAULT_BOUNDS`: two elections and nothing else. */
 const BOUNDS: readonly (readonly string[])[] = [
   ["--proposals", "1"],
-  ["--heartbeat-intervals", "2"],
+  ["--heartbeats", "2"],
   ["--crashes", "1", "--slow-writes", "1"],
-  ["--timeouts", "1", "--proposals", "1", "--heartbeat-intervals", "1", "--snapshots", "1"],
+  ["--timeouts", "1", "--proposals", "1", "--heartbeats", "1", "--snapshots", "1"],
   ["--pre-vote"],
   ["--proposals", "1", "--timeouts", "3"],
   ["--nodes", "4"],
@@ -27,6 +27,9 @@ const MAX_STATES = [40_000, 400_000] as const;
 
 /** Additional time before the process is killed, because the model checker looks at the time only now and then. */
 const GRACE_SECONDS = 60;
+
+/** The exit code of the model checker for options that it does not know. */
+const INVALID_OPTIONS = 2;
 
 /** Returns whether the model checker can find the mutant: it runs only the core, and does not change the members here. */
 export function isExplorable({ changes, profile }: Mutant): boolean {
@@ -79,5 +82,8 @@ async function exploreWithin(
     killSignal: "SIGKILL",
   });
   const [output] = await Promise.all([text(child.stdout), once(child, "close")]);
-  return output === "" ? undefined : (JSON.parse(output) as Explored);
+  if (output !== "") return JSON.parse(output) as Explored;
+  if (child.exitCode === INVALID_OPTIONS)
+    throw new Error(`the model checker refuses the options ${bounds.join(" ")}`);
+  return undefined;
 }

@@ -38,8 +38,8 @@ async function build(folder: string): Promise<string> {
   await mkdir(checkout);
   await run("git", ["archive", "--output", archive, commit], { cwd: ROOT });
   await run("tar", ["-xf", archive, "-C", checkout]);
-  // This also builds the package.
   await run("npm", ["ci", "--no-audit", "--no-fund"], { cwd: checkout });
+  await run("npm", ["run", "build"], { cwd: checkout });
   return checkout;
 }
 
