@@ -3,6 +3,8 @@
 
 import { posix } from "node:path";
 
+const NOT_EXPORTED = "not exported";
+
 /** Names each entry point as programs import it. Otherwise the main one has an empty name, and gets no page. */
 function nameLikeImports({ converter }) {
   converter.on("createDeclaration", (_, reflection) => {
@@ -10,13 +12,33 @@ function nameLikeImports({ converter }) {
   });
 }
 
+/** Removes the added types that only private or hidden members use. */
+function removeUnused({ converter, serializer }) {
+  const remove = ({ project }) => {
+    const all = project.children.flatMap(({ children }) => children);
+    const modules = all.filter(({ name }) => name === NOT_EXPORTED);
+    const used = new Set(all.filter((each) => !modules.includes(each)));
+    // The loop also visits the types that it adds.
+    for (const each of used)
+      for (const [, id] of JSON.stringify(serializer.toObject(each)).matchAll(/"target":(\d+)/g))
+        used.add(project.getReflectionById(Number(id)));
+    for (const module of modules) {
+      const unused = module.children.filter((each) => !used.has(each));
+      for (const each of unused.length < module.children.length ? unused : [module])
+        project.removeReflection(each);
+    }
+  };
+  // The negative priority lets TypeDoc remove the hidden members first.
+  converter.on("resolveBegin", remove, -1);
+}
+
 export default {
   out: "dist/reference",
   readme: "none",
   includeVersion: true,
   // The second plugin adds the types that exports use, but that have no export of their own.
-  plugin: [nameLikeImports, "typedoc-plugin-missing-exports"],
-  internalModule: "not exported",
+  plugin: [nameLikeImports, "typedoc-plugin-missing-exports", removeUnused],
+  internalModule: NOT_EXPORTED,
   excludeExternals: true,
   excludeInternal: true,
   disableSources: true,
