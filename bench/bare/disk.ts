@@ -1,18 +1,18 @@
-/** Writes each batch of the bare line as a synced record of LevelDB. */
+/** Writes each batch of the bare line as a synced record of `level`. */
 
-import { ClassicLevel } from "classic-level";
+import { Level } from "level";
 
 export class BareDisk {
-  readonly #level: ClassicLevel<string, Uint8Array>;
+  readonly #level: Level<string, Uint8Array>;
   #next = 0;
 
-  private constructor(level: ClassicLevel<string, Uint8Array>) {
+  private constructor(level: Level<string, Uint8Array>) {
     this.#level = level;
   }
 
   static async open(folder: string): Promise<BareDisk> {
     const options = { keyEncoding: "utf8", valueEncoding: "view", compression: false } as const;
-    const level = new ClassicLevel<string, Uint8Array>(folder, options);
+    const level = new Level<string, Uint8Array>(folder, options);
     await level.open();
     return new BareDisk(level);
   }

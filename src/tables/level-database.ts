@@ -1,9 +1,9 @@
-/** Opens LevelDB databases (npm package `classic-level`) after checking their files, and converts their errors. */
+/** Opens LevelDB databases (npm package `level`) after checking their files, and converts their errors. */
 
 import { open, readdir, realpath, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
-import type { ClassicLevel, DatabaseOptions } from "classic-level";
+import type { Level } from "level";
 import { cannotLoad, isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
 import { createFolder, lockFolder } from "../util/folders.ts";
 import { verify } from "../storage/checks.ts";
@@ -18,7 +18,12 @@ const FREE_DESCRIPTORS = 32;
 
 const READ_BYTES = 1024 * 1024;
 
-type Database = ClassicLevel<string, Uint8Array>;
+/** The types of `level` lack these methods, because they do not exist in browsers. */
+type Database = Level<string, Uint8Array> & {
+  approximateSize<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<number>;
+  compactRange<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<void>;
+  getProperty(name: string): string;
+};
 
 /** An open database in a locked folder. */
 export interface Opened {
@@ -32,7 +37,7 @@ export interface Opened {
  */
 export async function openLevel(
   path: string,
-  options: DatabaseOptions<string, Uint8Array>,
+  options: NonNullable<ConstructorParameters<typeof Level<string, Uint8Array>>[1]>,
   prepare: () => Promise<void> = () => checkDatabaseFiles(path),
 ): Promise<Opened> {
   let unlock: (() => void) | undefined;
@@ -41,13 +46,13 @@ export async function openLevel(
     unlock = lockFolder(path);
     if (unlock === undefined) throw locked(path);
     // A static import would already fail when a bundle is loaded, without an explanation.
-    const level = await import("classic-level").catch((cause: unknown) => {
-      throw cannotLoad("classic-level", cause);
+    const level = await import("level").catch((cause: unknown) => {
+      throw cannotLoad("level", cause);
     });
     await prepare();
     // LevelDB takes a lock of its own. Within one process it compares only the names.
     const settings = { ...(await sizesFor(path)), ...options };
-    const database: Database = new level.ClassicLevel(await realpath(path), settings);
+    const database = new level.Level(await realpath(path), settings) as Database;
     await database.open();
     return { database, unlock };
   } catch (error) {

@@ -1,4 +1,4 @@
-/** Tables in a LevelDB database (npm package `classic-level`). */
+/** Tables in a LevelDB database (npm package `level`). */
 
 import { mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";

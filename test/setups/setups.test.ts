@@ -96,12 +96,12 @@ const mustBeExternal = (name: string): unknown =>
   expect.stringMatching(new RegExp(`^RAFT_UNSUPPORTED .*${name}.*--external:quorate`));
 
 test("a member without koffi says that a bundle must leave quorate external", async () => {
-  const lines = await openIn(await libraryWith("classic-level"));
+  const lines = await openIn(await libraryWith("level"));
   expect(lines).toEqual([mustBeExternal("koffi"), mustBeExternal("koffi")]);
 });
 
-test("tables without LevelDB say that a bundle must leave quorate external", async () => {
-  expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("classic-level")]);
+test("tables without level say that a bundle must leave quorate external", async () => {
+  expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("level")]);
 });
 
 test("a member that Node's permission model restricts says how to start it", async () => {

@@ -1,5 +1,5 @@
 /**
- * Tests that LevelDB keeps the promises of `TableStore` (see `src/tables/records.ts`): after a process was
+ * Tests that `level` keeps the promises of `TableStore` (see `src/tables/records.ts`): after a process was
  * killed during a write, after a power failure has truncated its journal, and after any bit has flipped.
  */
 
@@ -38,7 +38,7 @@ const MODULE = new URL("../../dist/src/tables/level.js", import.meta.url).href;
 /**
  * Writes numbered batches until it is killed. Each batch adds `PARTS` records and replaces the marker of the batch
  * before it; every `syncEvery`th batch is synced. Prints a line per batch: its number, whether it was synced, and the
- * name and size of the journal of LevelDB.
+ * name and size of the journal of `level`.
  */
 const WRITER = `
   import { readdirSync, statSync, writeSync } from "node:fs";
