@@ -91,6 +91,7 @@ export class RaftError extends Error {
   /** With `RAFT_NOT_LEADER`: the member to ask instead, if known. */
   readonly leader: LeaderHint | undefined;
 
+  /** Creates an error, for example in a storage or a transport of your own. */
   constructor(code: RaftErrorCode, message: string, options: RaftErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = code === "RAFT_ABORTED" ? "AbortError" : "RaftError";

@@ -129,6 +129,7 @@ export interface SeededRandom {
   below(count: number): number;
   /** Returns a whole number from `min` to `max`, both included. */
   between(min: number, max: number): number;
+  /** Returns one of the values. Throws a `RangeError` if the list is empty. */
   pick<Value>(values: readonly Value[]): Value;
   /** Returns the same values in random order. */
   shuffled<Value>(values: readonly Value[]): Value[];

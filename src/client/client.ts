@@ -185,6 +185,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
     await this.#calls.close();
   }
 
+  /** Calls `close`, for `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -115,6 +115,7 @@ export class MemberClient implements AsyncDisposable {
     await this.#calls.close();
   }
 
+  /** Calls `close`, for `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -12,6 +12,7 @@ export class InvariantViolation extends Error {
   /** Set if the likely cause is not a bug, but a server that was started from an old copy of its disk. */
   readonly oldCopy: OldCopy | undefined;
 
+  /** Creates the error. `rule` becomes its message. */
   constructor(rule: string, oldCopy?: OldCopy) {
     super(rule);
     this.oldCopy = oldCopy;

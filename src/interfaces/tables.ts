@@ -17,7 +17,9 @@ export interface KeyRange {
  * `apply` of the state machine may change a table.
  */
 export interface Table<Value> {
+  /** Returns the value of a key, or `undefined`. The value is not a copy, so do not change it. A table on disk may read synchronously. */
   get(key: string): Value | undefined;
+  /** Adds a key or replaces its value. The next `get` returns the new value. */
   set(key: string, value: Value): void;
   /** Has no effect if the key does not exist. */
   delete(key: string): void;
@@ -31,9 +33,11 @@ export interface Table<Value> {
   range(range?: KeyRange): AsyncIterableIterator<readonly [key: string, value: Value]>;
 }
 
-/** Converts the values of a table to bytes, and back. `decode` may return views of the bytes. */
+/** Converts the values of a table to bytes, and back. */
 export interface ValueCodec<Value> {
+  /** Returns the bytes of a value, for the disk and for snapshots. */
   encode(value: Value): Uint8Array;
+  /** Returns a value equal to the one that `encode` got. The value may contain views of `bytes`. */
   decode(bytes: Uint8Array): Value;
 }
 

@@ -160,6 +160,7 @@ export class Metrics {
     "quorate:two-phase": ({ name, type }) => this.#twoPhase.add({ name, type }),
   };
 
+  /** Starts counting. */
   constructor() {
     for (const [name, listener] of this.#entries) subscribe(name, listener);
   }

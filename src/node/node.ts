@@ -375,6 +375,7 @@ export class RaftNode<
     return this.#left;
   }
 
+  /** Calls `stop`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
   }

@@ -606,13 +606,18 @@ function failureOf(cause: unknown): RaftError {
 
 /** The methods of a node that change members. */
 interface MemberHost {
+  /** Adds and removes members, like `RaftNode.changeMembers`. */
   changeMembers(
     change: MemberChange,
     options: { signal: AbortSignal; repeated: boolean },
   ): Promise<MembersChanged>;
+  /** Cancels the change of the members, like `RaftNode.cancelMemberChange`. */
   cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
+  /** Transfers the leadership, like `RaftNode.transferLeadership`. */
   transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
+  /** Resolves when the member is ready, like `RaftNode.ready`. */
   ready(options: { signal: AbortSignal }): Promise<void>;
+  /** Returns the status of the member. The server adds `traffic`. */
   status(): Omit<RemoteStatus, "traffic">;
 }
 

@@ -62,7 +62,9 @@ export interface MachineWithClients<
   Answer = unknown,
   Command extends Uint8Array = Uint8Array,
 > {
+  /** The state machine with the sessions of clients, which make a repeated command take effect once. */
   readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
+  /** Serves the connection of a client. */
   readonly onClient: (host: ClientHost<Query>, connection: Connection) => ConnectionHandler;
 }
 

@@ -41,6 +41,7 @@ export interface DurableStateFixture<Result, Query, Answer> extends StateMachine
   Query,
   Answer
 > {
+  /** Returns a new, empty place. Each case calls this once per seed. */
   createPlace(): Promise<StatePlace<Result, Query, Answer>>;
 }
 

@@ -321,6 +321,7 @@ export class MemoryTransport implements Transport {
     this.#listen = listen;
   }
 
+  /** The address at which this transport listens in its network. */
   get address(): string {
     return this.#listen ?? this.context.address;
   }

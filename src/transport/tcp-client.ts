@@ -27,10 +27,7 @@ const rules: Rules<keyof TcpClientLinkOptions> = {
   ...credentialRules,
 };
 
-/**
- * Connects one client to members over TCP. The client closes the link when it is closed itself. The constructor throws
- * `RAFT_INVALID_OPTION`.
- */
+/** Connects one client to members over TCP. The client closes the link when it is closed itself. */
 export class TcpClientLink implements ClientLink {
   readonly #options: TcpClientLinkOptions & { readonly clock: Clock };
   readonly #security: Security;
@@ -38,6 +35,7 @@ export class TcpClientLink implements ClientLink {
   readonly #open = new Set<AbortController>();
   #closed = false;
 
+  /** Creates a link, without connecting yet. Throws `RAFT_INVALID_OPTION`. */
   constructor(options: TcpClientLinkOptions = {}) {
     checkOptions(options, rules);
     this.#options = { ...options, clock: options.clock ?? systemClock };

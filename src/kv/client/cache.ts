@@ -37,7 +37,7 @@ export async function loadCache<Value>(
 
 /**
  * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. All callers share its
- * values, so arrays and objects are frozen.
+ * values, so arrays and objects are frozen. Keys include the `prefix`, but not the name of the table if `KvTable.cache` has made the cache.
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
@@ -101,38 +101,47 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     this.#ending.abort();
   }
 
+  /** Calls `close`, for `using`. */
   [Symbol.dispose](): void {
     this.close();
   }
 
+  /** Number of keys in the cache. */
   get size(): number {
     return this.#values.size;
   }
 
+  /** Returns the value of a key from memory, or `undefined`. To see a recent write, await `reached` first. */
   get(key: string): Value | undefined {
     return this.#values.get(key);
   }
 
+  /** Returns whether the cache contains a key. */
   has(key: string): boolean {
     return this.#values.has(key);
   }
 
+  /** Calls `callback` for each key, in the order of `entries`. */
   forEach(callback: (value: Value, key: string, map: ReadonlyMap<string, Value>) => void): void {
     for (const [key, value] of this.#values) callback(value, key, this);
   }
 
+  /** Iterates over the keys, in the order of `entries`. */
   keys(): MapIterator<string> {
     return this.#values.keys();
   }
 
+  /** Iterates over the values, in the order of `entries`. */
   values(): MapIterator<Value> {
     return this.#values.values();
   }
 
+  /** Iterates over the pairs of key and value, which are not sorted. If the loop awaits something, the cache can change meanwhile. */
   entries(): MapIterator<[string, Value]> {
     return this.#values.entries();
   }
 
+  /** Iterates like `entries`. */
   [Symbol.iterator](): MapIterator<[string, Value]> {
     return this.entries();
   }

@@ -90,8 +90,8 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
    */
   readonly leaseTtlMs?: number | undefined;
   /**
-   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, or a cron job that fails.
-   * Default: `console`.
+   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a cron job that fails,
+   * or a problem in the recovery of two-phase commit. Default: `console`.
    */
   readonly logger?: Logger | undefined;
 }
@@ -608,6 +608,7 @@ export class KvClient implements AsyncDisposable {
     await this.#client.close();
   }
 
+  /** Calls `close`, for `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

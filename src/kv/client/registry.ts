@@ -216,6 +216,7 @@ export class KvService implements Disposable {
     this.#cache.close();
   }
 
+  /** Calls `close`, for `using`. */
   [Symbol.dispose](): void {
     this.close();
   }

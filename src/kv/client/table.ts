@@ -32,7 +32,9 @@ export interface TableWatchOptions {
 
 /** The writes of a transaction to a table. They work like those of `TransactionWrites`. */
 export interface TableWrites<Value> {
+  /** Sets the value of a key of the table. Without `ttlMs` and `lease`, the key becomes permanent. */
   put(key: string, value: Value, expiry?: Expiry): void;
+  /** Deletes a key of the table, if it exists. */
   delete(key: string): void;
 }
 

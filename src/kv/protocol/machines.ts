@@ -32,6 +32,7 @@ type TableDefinitions = Readonly<Record<string, TableDefinition>>;
 interface TableReader<Value> {
   /** Returns a copy of the value, or `undefined` if the key does not exist. */
   get(key: string): Value | undefined;
+  /** Returns whether the key exists. */
   has(key: string): boolean;
 }
 

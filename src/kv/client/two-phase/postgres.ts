@@ -9,18 +9,25 @@ import type { TwoPhaseSource } from "./source.ts";
 
 /** The methods that `postgresSource` uses of a `PoolClient` of the package `pg`. */
 export interface PostgresConnection {
+  /** Runs SQL. `command` is the tag of the response, such as `"PREPARE"`. */
   query(text: string): Promise<{ readonly command: string; readonly rows: readonly unknown[] }>;
+  /** Returns the connection to the pool, or closes it if `destroy` is true. */
   release(destroy: boolean): void;
+  /** Adds a listener for the loss of the connection. */
   on(event: "error", listener: (error: Error) => void): unknown;
+  /** Removes a listener that `on` has added. */
   off(event: "error", listener: (error: Error) => void): unknown;
 }
 
 /** The parts that `postgresSource` uses of a `Pool` of the package `pg`. */
 export interface PostgresPool<Connection extends PostgresConnection = PostgresConnection> {
+  /** `max` is the maximum number of connections. Default 10. */
   readonly options?: { readonly max?: number | undefined };
+  /** Takes a connection from the pool, and waits if none is free. */
   connect(): Promise<Connection>;
   /** Never called. TypeScript infers `Connection` only if this type has as many overloads as the pool. */
   connect(callback: never): unknown;
+  /** Adds a listener for the errors of idle connections. */
   on(event: "error", listener: (error: Error) => void): unknown;
 }
 
