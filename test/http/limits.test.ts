@@ -192,7 +192,7 @@ test("a large request gets 429 while 64 MiB of bodies are in progress, and a ren
   expect(await statusOfLarge()).toBe(200);
 });
 
-test("answers that nobody reads count for the 64 MiB, until their connections end after a minute (http rule 11)", async () => {
+test("unread answers count toward the limit of 64 MiB, and their connections close after a minute (http rule 11)", async () => {
   const members = await Members.start();
   const { front, http } = await members.handler();
   await members.client().put("big", "x".repeat(MIB));

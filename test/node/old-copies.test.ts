@@ -1,22 +1,15 @@
 /** Members that are started from old copies of their disks stop with advice, not with `RAFT_INTERNAL`. */
 
 import { expect, test } from "vitest";
-import { MemoryDisk } from "../../src/storage/memory.ts";
+import type { MemoryDisk } from "../../src/storage/memory.ts";
+import { copyOf as copyOfDisk } from "../kv/support/copies.ts";
 import { Cluster } from "../support/cluster.ts";
 import { bytes } from "./support/outcome.ts";
 
 /** Stops a member, copies its disk, and starts it again. */
 async function copyOf(cluster: Cluster, id: string): Promise<MemoryDisk> {
   await cluster.shutDown(id);
-  const copy = new MemoryDisk();
-  const [from, to] = [cluster.server(id).disk.folder(), copy.folder()];
-  await Promise.all([from.open(), to.open()]);
-  for (const name of await from.list()) {
-    const file = await from.openFile(name);
-    await to.create(name, file.size);
-    await (await to.openFile(name)).write(await file.read(0, file.size), 0);
-  }
-  await Promise.all([from.close(), to.close()]);
+  const copy = await copyOfDisk(cluster.server(id).disk);
   await cluster.boot(id);
   return copy;
 }

@@ -21,7 +21,7 @@ const TOKEN = "a-token-for-the-tests-of-python-and-nginx";
 /** Debian puts nginx into a folder that is not in the PATH of normal users. */
 const PATH = `${process.env["PATH"]}:/usr/sbin`;
 
-/** Throws if a program is missing, because a skipped test would look like an accepted one. */
+/** Throws if a program is missing, so that the test fails instead of being skipped. */
 function mustHave(program: "nginx" | "python3", versionFlag: string): void {
   if (spawnSync(program, [versionFlag], { env: { ...process.env, PATH } }).status !== 0)
     throw new Error(`this test needs ${program}: run "apt-get install ${program}"`);

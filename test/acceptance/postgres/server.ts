@@ -149,7 +149,7 @@ export class PostgresServer {
   }
 }
 
-/** Returns the folder of the programs. Throws if there is none, because a skipped test would look like an accepted one. */
+/** Returns the folder of PostgreSQL's programs. Throws if they are missing, so that the test fails instead of being skipped. */
 function findPrograms(): string {
   const versions = existsSync(DEBIAN) ? readdirSync(DEBIAN) : [];
   const folder = [
