@@ -19,6 +19,12 @@ import type { KnownCluster } from "./known-cluster.ts";
 import { MAX_ADDRESSES } from "../protocol/responses.ts";
 import type { ClusterInfo } from "../protocol/responses.ts";
 
+interface Attempt {
+  readonly address: string;
+  readonly startedAt: number;
+  readonly isBrief: boolean;
+}
+
 interface Failure {
   readonly error: RaftError;
   /** Time until which the client prefers other addresses. */
@@ -38,6 +44,12 @@ const MIN_AVOIDED_MS = 500;
  */
 const BRIEF_PART = 1 / 4;
 const MAX_BRIEF_MOVES = 10;
+
+/**
+ * After a learned address has failed with the full time, attempts are brief again for this many times as long, if another address still answers.
+ * That address may be a balancer, which can need many attempts to choose a good member.
+ */
+const BRIEF_AFTER_FULL = 3;
 
 /** Maximum factor by which the time limit for answers grows. */
 const MAX_SLOWNESS = 8;
@@ -72,7 +84,9 @@ export class Endpoints {
   /** The last address at which the client has found a member. */
   #reached: string | undefined;
   /** The address that the client has last connected to, until it has answered or failed. */
-  #attempt: { readonly address: string; readonly startedAt: number } | undefined;
+  #attempt: Attempt | undefined;
+  /** Time until which attempts at learned addresses are brief, however many moves have failed. */
+  #briefUntil = -Infinity;
   /** Number of connections that the client has left for lack of an answer since a request was last executed. */
   #timeouts = 0;
   /** Failures by address, in ascending order of time. */
@@ -99,10 +113,12 @@ export class Endpoints {
   /** Records that the client starts to connect to the current address, after this many `moves` without success. Returns how to do it. */
   onAttempt(attemptTimeoutMs: number, moves: number): Route {
     const address = this.#current;
-    this.#attempt = { address, startedAt: this.#clock.now() };
+    const now = this.#clock.now();
+    const isBrief =
+      this.#isDoubtful(address) && (moves <= MAX_BRIEF_MOVES || now < this.#briefUntil);
+    this.#attempt = { address, startedAt: now, isBrief };
     // After a failure, all clients connect at the same time.
     const stepMs = attemptTimeoutMs * (moves > 0 ? 2 : 1);
-    const isBrief = this.#isDoubtful(address) && moves <= MAX_BRIEF_MOVES;
     const firstStepMs = isBrief ? Math.ceil(attemptTimeoutMs * BRIEF_PART) : stepMs;
     return { address, leader: this.#relayTo, firstStepMs, stepMs };
   }
@@ -155,8 +171,11 @@ export class Endpoints {
       retryChannel.publish({ code: error.code });
     if (error.code === "RAFT_TIMEOUT") this.#timeouts += 1;
     if (this.#attempt === undefined) return;
-    const { address, startedAt } = this.#attempt;
+    const { address, startedAt, isBrief } = this.#attempt;
     const now = this.#clock.now();
+    const anotherAnswers = this.#reached !== undefined && !this.#failures.has(this.#reached);
+    if (!isBrief && this.#isDoubtful(address) && anotherAnswers)
+      this.#briefUntil = now + BRIEF_AFTER_FULL * (now - startedAt);
     const avoidedUntil = now + Math.max(now - startedAt, MIN_AVOIDED_MS);
     this.#attempt = undefined;
     this.#failures.delete(address);

@@ -15,6 +15,8 @@ class Firewall implements ClientLink {
   last: { readonly member: string; readonly relayTo: string | undefined } | undefined;
   /** Called instead of delivering the next frame to the client. */
   onNextFrame: (() => void) | undefined;
+  /** Awaited before each connection to an address that works. */
+  travelTo: ((address: string) => Promise<void>) | undefined;
   readonly #link: ClientLink;
   #turn = 0;
 
@@ -31,6 +33,7 @@ class Firewall implements ClientLink {
       await new Promise<void>((resolve) => onAbort(signal, resolve));
       throw new RaftError("RAFT_ABORTED", "aborted");
     }
+    await this.travelTo?.(address);
     const member = members[this.#turn++ % members.length] ?? "";
     const onFrame = (frame: Uint8Array): void => {
       const instead = this.onNextFrame;
@@ -68,7 +71,13 @@ async function setUp() {
     await clock.settle(call);
     return clock.now() - startedAt;
   };
-  return { world, cluster, clock, leader, first, second, behind, durationOf };
+  const isolate = (id: string): void => {
+    for (const other of cluster.ids) {
+      cluster.network.cut(id, other);
+      cluster.network.cut(other, id);
+    }
+  };
+  return { world, cluster, clock, leader, first, second, behind, durationOf, isolate };
 }
 
 test("the first write through a follower takes a quarter of a second if the leader's address is silent", async () => {
@@ -190,6 +199,39 @@ test("a write behind a balancer succeeds within a second of each kill of the lea
   }
   await world.stop();
 });
+
+test("a write succeeds in time if the balancer chooses a cut-off member twelve times before a good one", async () => {
+  const { world, clock, leader, first, behind, isolate } = await setUp();
+  isolate(first);
+  await clock.advance(2000);
+  const { client } = behind({ "lb:1": [...Array.from({ length: 12 }, () => first), leader] });
+
+  await clock.settle(client.put("k", 1));
+
+  expect(await clock.settle(client.get("k"))).toMatchObject({ value: 1 });
+  await world.stop();
+});
+
+test.each(["is cut off from them", "has become silent"])(
+  "a client finds members that are far away if its endpoint %s",
+  async (problem) => {
+    const { world, cluster, clock, leader, first, second, behind, isolate } = await setUp();
+    const { client, link } = behind({ "near:1": [first] });
+    await clock.settle(client.put("k", 1));
+    for (const id of [leader, second]) link.routes[`${id}:1`] = [id];
+    link.travelTo = (address) =>
+      new Promise((resolve) => clock.setTimer(address === "near:1" ? 0 : 400, resolve));
+
+    if (problem === "has become silent") delete link.routes["near:1"];
+    cluster.crash(first);
+    await cluster.boot(first);
+    isolate(first);
+    await clock.settle(client.put("k", 2, { timeoutMs: 20_000 }));
+
+    expect([leader, second]).toContain(link.last?.member);
+    await world.stop();
+  },
+);
 
 test("a member that cannot connect to the leader logs it, and serves the client itself", async () => {
   const { world, cluster, clock, leader, first, behind } = await setUp();
