@@ -43,14 +43,13 @@ export function connect(
   const rng = new Rng(seed, `client ${number}`);
   const clock = new SimClock(scheduler, new Oscillator(scheduler, 0, driftPpm), actor, rng);
   const addresses = Array.from({ length: nodes }, (_, slot) => addressOf(slot));
-  const balancer = new Rng(seed, `balancer of client ${number}`);
+  const choose = balancer(new Rng(seed, `balancer of client ${number}`));
   const resolve: SimClientLinkOptions["resolve"] = (address) => {
     if (plan.hasBalancer !== true)
       return plan.stuckTo ?? network.network.addresses.slotForClient(address);
     if (address !== BALANCER) return "silent";
     // Like a real balancer, it leaves out nodes whose port is closed.
-    const running = network.network.running();
-    return running.length === 0 ? undefined : balancer.pick(running).actor.slot;
+    return choose(network.network.running().map((node) => node.actor.slot));
   };
   const optionsWith = (own: Rng): ClientOptions => ({
     endpoints: plan.hasBalancer === true ? [BALANCER] : addresses,
@@ -71,4 +70,19 @@ export function connect(
   const maxDelayMs = renewals.pick(delaysMs);
   const handles = handlesOf(calls, number, renewals, maxDelayMs);
   return { number, actor, clock, kv, calls, ...handles };
+}
+
+/**
+ * Returns a function that chooses one of the running nodes. Each gets a turn, in random order, before any gets another one. With independent
+ * choices, a correct client could miss the only good node for any length of time.
+ */
+function balancer(rng: Rng): (running: readonly number[]) => number | undefined {
+  const chosen = new Set<number>();
+  return (running) => {
+    if (running.length === 0) return undefined;
+    if (running.every((slot) => chosen.has(slot))) chosen.clear();
+    const slot = rng.pick(running.filter((each) => !chosen.has(each)));
+    chosen.add(slot);
+    return slot;
+  };
 }
