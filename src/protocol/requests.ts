@@ -200,7 +200,7 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
   if (kind === KINDS.read) return { type: "read", id, query: queryIn(body) };
   if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body) };
   if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body) };
-  if (kind === KINDS.members) return { type: "members", id, query: queryIn(body) };
+  if (kind === KINDS.members) return membersOrUnknown(id, queryIn(body));
   if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };
   if (kind === KINDS.ping && body.length === 0) return { type: "ping", id };
   if (kind === KINDS.status && body.length === 0) return { type: "status", id };
@@ -209,6 +209,16 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
     return { type: "backup", id, part: new ByteReader(body).integer() };
   if (!KNOWN_KINDS.has(kind)) return { type: "unknown", id, kind };
   throw badFrame("contains an invalid request");
+}
+
+/** A newer client can ask for more kinds of changes. It must get a refusal, and keep its connection. */
+function membersOrUnknown(id: number, query: unknown): ClientRequest {
+  try {
+    memberRequestFrom(query);
+    return { type: "members", id, query };
+  } catch {
+    return { type: "unknown", id, kind: KINDS.members };
+  }
 }
 
 function queryIn(body: Uint8Array): unknown {

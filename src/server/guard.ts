@@ -59,7 +59,7 @@ export class Guard {
     this.#isApplication = caller.role === "application";
   }
 
-  /** Returns the error if the client may not send this request. Throws `RAFT_BAD_FRAME` if the request is invalid. */
+  /** Returns the error if the client may not send this request. */
   check(request: ClientRequest): RaftError | undefined {
     const privilege = this.#privilegeOf(request);
     if (privilege === undefined) return undefined;

@@ -416,7 +416,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         this.#sendBackup(request.id, request.part);
         return;
       case "unknown": {
-        const text = `this member does not know requests of kind ${request.kind}: it is older than the client`;
+        const text = `this member does not know this request of kind ${request.kind}: it is older than the client`;
         const error = rejection("RAFT_INVALID_COMMAND", text);
         this.#respond({ type: "failed", id: request.id, error });
         return;

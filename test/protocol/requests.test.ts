@@ -42,7 +42,10 @@ const sent: fc.Arbitrary<Sent> = fc.oneof(
     };
   }),
   fc
-    .tuple(fc.constantFrom("read", "lease-read", "local-read", "members"), range)
+    .oneof(
+      fc.tuple(fc.constantFrom("read", "lease-read", "local-read"), range),
+      fc.tuple(fc.constant("members"), fc.constantFrom(["cancel"], ["transfer", "n2", "n1"])),
+    )
     .map(([type, query]): Sent => {
       return { body: { type, query: encode(query) }, request: (id) => ({ type, id, query }) };
     }),

@@ -475,9 +475,13 @@ describe("members", () => {
     [["transfer", 3, "n1"]],
     [["transfer", "n2"]],
     [["a"]],
-  ])("the invalid request %j closes the connection", (query) => {
+  ])("the unknown request %j is rejected, and others are answered", async (query) => {
     const world = new World();
-    world.receive({ type: "members", id: 1, query });
-    expect(world.connection.closed).toBe(true);
+    world.receive({ type: "members", id: 1, query }, { type: "status", id: 2 });
+    expect(await world.responses()).toMatchObject([
+      { type: "failed", id: 1, error: { code: "RAFT_INVALID_COMMAND", outcome: "rejected" } },
+      { type: "done", id: 2 },
+    ]);
+    expect(world.changes).toEqual([]);
   });
 });
