@@ -47,6 +47,9 @@ const SNAPSHOT_PAUSE_MS = 10_000;
 /** Minimum time between two warnings about the same thing. */
 const WARNING_MS = 60_000;
 
+/** A disk with much free space has no room either if the data has reached its quota. */
+const ADVICE = "delete data, enlarge the disk, or raise the quota (--quota-mib, quotaBytes)";
+
 /** The last report of a member. */
 interface Known extends SpaceReport {
   readonly receivedAt: number;
@@ -184,7 +187,7 @@ export class Space {
     const isRefused =
       advice === "refuse" || (advice === "use-reserve" && fullest?.level === "exhausted");
     if (fullest !== undefined && isRefused) {
-      const text = `the disk of ${fullest.name} has no room for new data: delete data, or enlarge the disk`;
+      const text = `the disk of ${fullest.name} has no room for new data: ${ADVICE}`;
       return rejection("RAFT_NO_SPACE", text);
     }
     if (!isCrowded || (advice === "accept" && command.length <= KIB)) return undefined;
@@ -201,7 +204,7 @@ export class Space {
     const { usedBytes, freeBytes, roomBytes } = usage;
     const sizes = `the data takes ${sizeOf(usedBytes)}, and ${sizeOf(freeBytes)} are free`;
     if (isFull(level) && !isFull(former))
-      logger.error(`the disk has no room for new data: ${sizes}; delete data, or enlarge the disk`);
+      logger.error(`the disk has no room for new data: ${sizes}; ${ADVICE}`);
     else if (isFull(former) && !isFull(level))
       logger.info(`the disk has room for new data again: ${sizes}`);
     else if (level === "low")

@@ -137,7 +137,8 @@ Do not restore the backup on other machines: their members receive the data when
 The data belongs to the state machine "${captured.stateMachine}", so only your own program can use it. Next steps:
   1. Start it with the id ${name}, the address ${address} and fileStorage(${JSON.stringify(folder)}).
   2. Start new members with empty folders and the option join: ["${address}"].
-  3. Add them: quorate members add ID=HOST:PORT ... --endpoints ${address}`);
+  3. Add them: quorate members add ID=HOST:PORT ... --endpoints ${address}
+  4. Add them to the option members of ${name}, too. Otherwise it founds a second, empty cluster if it loses its disk.`);
     return;
   }
   const options = clusterId === DEFAULT_CLUSTER_ID ? "" : ` --cluster-id ${clusterId}`;
@@ -147,5 +148,6 @@ Next steps:
   1. Start it:           quorate node --id ${name} --peers ${name}=${address} --data ${folder}${options}
   2. Start new members:  quorate node --id ID --join ${address} --address HOST:PORT --data DIR${options}
   3. Add them:           quorate members add ID=HOST:PORT ... --endpoints ${address}
+  4. Add them to --peers of ${name}, too. Otherwise it founds a second, empty cluster if it loses its disk.
 Steps 1 and 2 also need the secret or the certificates, as before.`);
 }

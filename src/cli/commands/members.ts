@@ -209,7 +209,7 @@ function remarksOnSpace({ id, learner, space = "ok" }: MemberStatus): readonly s
   const problem = space === "low" ? "is filling up" : `has no room for new data${effect}`;
   return [
     "",
-    `The disk of ${id} ${problem}. Delete data, or enlarge the disk. To see its space: quorate status`,
+    `The disk of ${id} ${problem}. Delete data, enlarge the disk, or raise --quota-mib. To see its space: quorate status`,
   ];
 }
 

@@ -62,7 +62,7 @@ async function recoverAndAdvise(options: RecoverOptions): Promise<void> {
       ? ["all other members"]
       : [...lost, ...folders.map((each) => each.name)].filter((each) => each !== name);
   print(`${name} is the only member of a new cluster, with the data in ${path}.
-Its old data is in ${resolve(path, OLD_DATA)}. Delete it when you no longer need it.
+Its old data is in ${resolve(path, OLD_DATA)}. Delete it when you no longer need it. Another recovery replaces it.
 
 Next steps:
   1. Start ${name} with the same command as before.
