@@ -112,16 +112,27 @@ export function rejection(
 
 /** Returns whether `error` is a `RaftError`, optionally with this code. Also recognizes errors of another copy of the package. */
 export function isRaftError(error: unknown, code?: RaftErrorCode): error is RaftError {
-  if (!(error instanceof Error) || !("code" in error) || typeof error.code !== "string")
-    return false;
-  return code === undefined ? error.code.startsWith("RAFT_") : error.code === code;
+  const found = codeOf(error);
+  return code === undefined ? found?.startsWith("RAFT_") === true : found === code;
+}
+
+/** Returns whether a value is an error. `instanceof` is not enough: Jest runs this code in a context of `node:vm`, and Node's errors come from outside. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
+}
+
+/** Returns the code of an error, such as `ENOENT`. Returns `undefined` for other thrown values. */
+export function codeOf(error: unknown): string | undefined {
+  return isError(error) && "code" in error && typeof error.code === "string"
+    ? error.code
+    : undefined;
 }
 
 /** Returns the message of any thrown value. If an `AggregateError` has no message, returns those of its errors. */
 export function messageOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
+  if (!isError(error)) return String(error);
   // When a host has several addresses, Node reports only one error per address, without a common message.
-  if (error instanceof AggregateError && error.message === "") {
+  if (error.message === "" && "errors" in error && Array.isArray(error.errors)) {
     return error.errors.map(messageOf).join(", ");
   }
   return error.message;
@@ -137,7 +148,7 @@ export function isStackOverflow(error: unknown): boolean {
 export function storageFailure(cause: unknown, what: string): RaftError {
   if (isRaftError(cause)) return cause;
   const text = `${what}: ${messageOf(cause)}`;
-  if (cause instanceof Error && "code" in cause && cause.code === "ERR_ACCESS_DENIED")
+  if (codeOf(cause) === "ERR_ACCESS_DENIED")
     return new RaftError("RAFT_UNSUPPORTED", `${text}. ${PERMISSION_ADVICE}`, { cause });
   return new RaftError("RAFT_STORAGE_FAILED", text, { cause });
 }

@@ -1,7 +1,7 @@
 /** Runs a member of the key-value store from its start to its end. `quorate node` and `embed` both use this. */
 
 import { pathToFileURL } from "node:url";
-import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import { codeOf, isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Transport } from "../interfaces/transport.ts";
@@ -107,7 +107,7 @@ async function load(machines: Machines | undefined): Promise<readonly Machine[] 
 }
 
 function adviceFor(error: unknown): string {
-  const code = error instanceof Error && "code" in error ? error.code : undefined;
+  const code = codeOf(error);
   if (code === "ERR_MODULE_NOT_FOUND")
     return ". Name the file that Node runs: the .js file after tsc, the .ts file with type stripping. In a bundle or a test, pass a list of machines with thread: false";
   if (code === "ERR_UNKNOWN_FILE_EXTENSION")

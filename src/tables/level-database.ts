@@ -4,7 +4,15 @@ import { open, readdir, realpath, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
 import type { Level } from "level";
-import { cannotLoad, isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
+import {
+  cannotLoad,
+  codeOf,
+  isError,
+  isRaftError,
+  messageOf,
+  RaftError,
+  storageFailure,
+} from "../errors.ts";
 import { createFolder, lockFolder } from "../util/folders.ts";
 import { verify } from "../storage/checks.ts";
 
@@ -81,7 +89,7 @@ function locked(path: string, cause?: unknown): RaftError {
 
 function openFailure(error: unknown, path: string): RaftError {
   if (isRaftError(error)) return error;
-  const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
+  const cause = isError(error) && error.cause !== undefined ? error.cause : error;
   // Every existing file was opened before, so LevelDB misses one that it needs.
   const isFileMissing = messageOf(cause).includes("No such file");
   switch (isFileMissing ? "LEVEL_CORRUPTION" : codeOf(cause)) {
@@ -96,10 +104,6 @@ function openFailure(error: unknown, path: string): RaftError {
     default:
       return storageFailure(cause, `cannot open the database in ${path}`);
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
 }
 
 /**

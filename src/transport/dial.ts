@@ -6,7 +6,7 @@ import { connect, type Socket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { onAbort } from "../util/scope.ts";
 import { parseAddress } from "../util/address.ts";
-import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import { codeOf, isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { FrameSocket } from "./frame-socket.ts";
 import { connectAborted } from "./peers.ts";
@@ -108,7 +108,7 @@ async function openSocket(
 }
 
 function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: unknown): RaftError {
-  const code = cause instanceof Error && "code" in cause ? String(cause.code) : "";
+  const code = codeOf(cause) ?? "";
   const text = `cannot connect to ${address}`;
   if (
     kind === "secret" &&

@@ -11,7 +11,7 @@
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { formatAddress } from "../util/address.ts";
-import { messageOf, RaftError } from "../errors.ts";
+import { isError, messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { type Frame, FrameParser } from "./frame.ts";
 import { unproven, type Proof } from "./security.ts";
@@ -210,7 +210,7 @@ export class FrameSocket {
       }
       this.#socket.pause();
     } catch (error) {
-      this.#finish(error instanceof Error ? error : new Error(messageOf(error)));
+      this.#finish(isError(error) ? error : new Error(messageOf(error)));
     }
   }
 

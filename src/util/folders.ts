@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { closeSync, existsSync, openSync } from "node:fs";
 import { constants } from "node:os";
 import { getSystemErrorName } from "node:util";
+import { codeOf } from "../errors.ts";
 import { callLibc } from "./libc.ts";
 
 /** The modes of all files and folders that we create: other users of the machine must not read the data. */
@@ -84,23 +85,19 @@ async function isFolder(path: string): Promise<boolean> {
   try {
     return (await stat(path)).isDirectory();
   } catch (error) {
-    if (isCode(error, "ENOENT")) return false;
+    if (codeOf(error) === "ENOENT") return false;
     throw error;
   }
 }
 
 /** Ignores that another process has created the folder in the meantime. */
 function unlessThere(error: unknown): void {
-  if (!isCode(error, "EEXIST")) throw error;
+  if (codeOf(error) !== "EEXIST") throw error;
 }
 
 /** Ignores that names in a folder cannot be synced. A folder in it was not created here, because that includes a sync. */
 function unlessImpossible(error: unknown): void {
-  if (!["EACCES", "EPERM", "EINVAL"].some((code) => isCode(error, code))) throw error;
-}
-
-function isCode(error: unknown, code: string): boolean {
-  return error instanceof Error && "code" in error && error.code === code;
+  if (!["EACCES", "EPERM", "EINVAL"].includes(codeOf(error) ?? "")) throw error;
 }
 
 function tryLock(descriptor: number): boolean {

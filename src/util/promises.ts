@@ -1,5 +1,7 @@
 /** Helpers for promises. */
 
+import { isError } from "../errors.ts";
+
 /** Returns whether `await` would wait for the value. Accepts promises of other libraries and realms. */
 export function isPromise<Value>(value: Value | PromiseLike<Value>): value is PromiseLike<Value> {
   return (
@@ -15,6 +17,6 @@ export function orReject<Value>(call: () => Promise<Value>): Promise<Value> {
   try {
     return call();
   } catch (error) {
-    return Promise.reject(error instanceof Error ? error : new Error(String(error)));
+    return Promise.reject(isError(error) ? error : new Error(String(error)));
   }
 }

@@ -5,7 +5,7 @@
 
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -23,6 +23,7 @@ const TOOLS = [
   "esbuild@0.28.2",
   "@vercel/ncc@0.45.0",
   "vitest@4.1.12",
+  "jest@30.5.2",
   "tsx@4.23.16",
 ];
 const NODES = [24, 26];
@@ -226,6 +227,13 @@ describe("vitest without a configuration", { timeout: 300_000 }, () => {
   });
 });
 
+test("the tests of a service pass with Jest", { timeout: 300_000 }, async () => {
+  const options = ["--testMatch=**/*.jest.mjs", "--testTimeout=120000", "--json"];
+  const env = { NODE_OPTIONS: "--experimental-vm-modules" };
+  const report: unknown = JSON.parse(await runScenario([tool("jest"), ...options], app, env));
+  expect(report).toMatchObject({ numPassedTests: 3, numFailedTests: 0 });
+});
+
 /** Bundles `entry` into the folder `out`, and returns the path of the bundle. */
 type Bundler = (entry: string, out: string, isExternal: boolean) => Promise<string>;
 
@@ -239,7 +247,8 @@ const esbuild =
   };
 
 const ncc: Bundler = async (entry, out, isExternal) => {
-  const external = isExternal ? ["--external", String.raw`/^quorate(\/.*)?$/`] : [];
+  const entryPoints = ["", "/kv", "/storage", "/tables", "/tcp"].map((path) => `quorate${path}`);
+  const external = isExternal ? entryPoints.flatMap((name) => ["--external", name]) : [];
   await run([tool("ncc"), "build", entry, "--no-cache", "--out", out, ...external]);
   return join(out, "index.mjs");
 };
@@ -258,6 +267,8 @@ describe.each([
 
   test("members run if quorate is external", async () => {
     const file = await bundle("member.mjs", await mkdtemp(join(app, "bundle-")), true);
+    // Next to `node_modules`, a bundle that contains quorate can find the native packages, too.
+    expect((await readFile(file, "utf8")).includes("RAFT_CORRUPT")).toBe(false);
     expect(await runScenario([process.execPath, file])).toBe("jobs: 1, 2");
   });
 

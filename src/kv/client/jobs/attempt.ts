@@ -2,8 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { channel } from "node:diagnostics_channel";
-import { isNativeError } from "node:util/types";
-import { messageOf, RaftError } from "../../../errors.ts";
+import { isError, messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
 import { format, integer, isObject, throwIfInvalid } from "../../../util/check-options.ts";
 import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
@@ -300,11 +299,6 @@ function textOf(value: unknown): string {
     error = isError(error) ? error.cause : undefined;
   }
   return texts.filter((text) => text !== "").join(": ");
-}
-
-/** Also recognizes errors of another realm, such as a `vm` context. */
-function isError(value: unknown): value is Error {
-  return value instanceof Error || isNativeError(value);
 }
 
 /** A message of the channel. Each attempt has one with the type `"started"`, and one of another type when it has ended. */
