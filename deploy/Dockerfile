@@ -1,7 +1,7 @@
-# An image with the command "quorate". In the folder of package.json:
+# An image with the command "quorate". Build it in a folder with exactly one quorate-*.tgz. "npm pack quorate" downloads that file, and
+# "npm ci && npm pack" creates it in the repository:
 #
-#   npm ci && npm pack
-#   docker build --file deploy/Dockerfile --tag quorate:0.2.0 .
+#   docker build --file PATH/TO/deploy/Dockerfile --tag quorate:0.2.0 .
 #
 # This runs one member of a cluster. Its addresses are those of the machine. The file from "quorate secret" is the same on all machines,
 # and user 1000 must be able to read it:

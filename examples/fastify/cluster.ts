@@ -13,8 +13,14 @@ if (cluster.isPrimary) {
 
   function start() {
     const worker = cluster.fork();
-    // A worker that fails before it listens would fail again.
-    worker.once("listening", () => worker.once("exit", () => isStopping || start()));
+    let hasListened = false;
+    worker.once("listening", () => (hasListened = true));
+    worker.once("exit", () => {
+      if (isStopping) return;
+      // A worker that fails before it listens would fail again.
+      if (hasListened) start();
+      else process.exitCode = 1;
+    });
   }
 } else {
   await import("./server.ts");
