@@ -13,6 +13,14 @@ export function fieldsIn(frame: Uint8Array): readonly string[] {
   return JSON.parse(Buffer.from(frame).toString("utf8", FRAME_HEADER_BYTES)) as string[];
 }
 
+/** Returns the fields that a later build must send in the same way: without random ids, ports, and the reason of a refusal. */
+export function stableFieldsIn(frame: Uint8Array): readonly string[] {
+  const fields = fieldsIn(frame).map((field) =>
+    field.replace(/^[\da-f-]{36}$/, "UUID").replace(/:\d+$/, ":PORT"),
+  );
+  return fields[0] === "refused" ? fields.with(2, "REASON") : fields;
+}
+
 /** Resolves with the first frame, including its header. */
 async function firstFrame(socket: Socket): Promise<Buffer> {
   let bytes = Buffer.alloc(0);

@@ -12,10 +12,10 @@ import { encode } from "../../src/codec/msgpack.ts";
 import { storeIn } from "../../src/embed/data-folder.ts";
 import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
-import { decodeCommand, FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
 import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
 import { RaftNode } from "../../src/node/node.ts";
-import { payloadIn } from "../../src/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
 import { createToken } from "../../src/transport/secret.ts";
 import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
@@ -24,9 +24,10 @@ import { closeAll } from "../transport/fixtures.ts";
 import { captureHandshakes, fieldsIn, withServer } from "./handshakes.ts";
 import { FORMATS } from "./messages.ts";
 import {
+  askMember,
   BACKUP,
-  bytesOf,
   clockAt,
+  commandOf,
   hexOf,
   IDENTITY,
   MEMBER,
@@ -40,8 +41,25 @@ import {
 } from "./recording.ts";
 import type { Recording } from "./recording.ts";
 import { fillStore } from "./scenario.ts";
+import type { Propose } from "./scenario.ts";
 
 type Commands = readonly Omit<Recording["history"][0], "result">[];
+
+/** A query with all of its fields. Members ignore unknown fields, so each optional one must change the answer. */
+type Full<Query> = { readonly [Name in Exclude<keyof Query, "type">]-?: NonNullable<Query[Name]> };
+
+/** For each type of query, an example with all fields, and any others. */
+type QueryExamples = {
+  readonly [Each in Exclude<MachineQuery, { readonly type: "call" }> as Each["type"]]: readonly [
+    Full<Each>,
+    ...Omit<Each, "type">[],
+  ];
+};
+
+const CALLS: readonly Full<Extract<MachineQuery, { readonly type: "call" }>>[] = [
+  { machine: "seats", name: "owner", arguments: ["A1"] },
+  { machine: "seats", name: "price", arguments: [] },
+];
 
 /** The files that a start creates again. */
 const WITHOUT_DATA = /\/(ballast.*|LOCK|LOG|LOG\.old|flock)$/;
@@ -49,7 +67,9 @@ const WITHOUT_DATA = /\/(ballast.*|LOCK|LOG|LOG\.old|flock)$/;
 const storageIn = (folder: string) => fileStorage(folder, { segmentBytes: SEGMENT_BYTES });
 
 /** Writes the folder of a member and its backup. Returns the commands that the member has applied. */
-async function runMember(target: string): Promise<Pick<Recording, "ids"> & { commands: Commands }> {
+async function runMember(
+  target: string,
+): Promise<Pick<Recording, "ids" | "calls"> & { commands: Commands }> {
   const folder = join(target, "member");
   const clock = clockAt(RECORDED_AT);
   const store = storeIn(folder, { clock, machines: [seats] });
@@ -76,7 +96,21 @@ async function runMember(target: string): Promise<Pick<Recording, "ids"> & { com
   });
   const link = new TcpClientLink({ secret: createToken(SECRET, "shop") });
   const client = KvClient.connect({ endpoints: [address], link, clock, leaseTtlMs: 86_400_000 });
-  const ids = await fillStore(client);
+  const propose: Propose = (command) =>
+    new Promise((resolve, reject) => {
+      const bytes = encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
+      node.submitEncoded(
+        bytes,
+        { completed: (_, index) => resolve(index), failed: (_, error) => reject(error) },
+        0,
+      );
+    });
+  const ids = await fillStore(client, propose);
+  const calls = [];
+  for (const call of CALLS) {
+    const bytes = hexOf(encode({ type: "call", ...call }));
+    calls.push({ kind: "call", bytes, answer: await askMember(address, link, bytes) });
+  }
 
   const operator = MemberClient.connect(address, {
     link: new TcpClientLink({ secret: SECRET }),
@@ -93,7 +127,7 @@ async function runMember(target: string): Promise<Pick<Recording, "ids"> & { com
     time,
     bytes: hexOf(payload),
   }));
-  return { ids, commands };
+  return { ids, calls, commands };
 }
 
 /** Adds the traces of two events that a single member never has: an entry that was replaced, and a restart of LevelDB, which writes a table file. */
@@ -119,39 +153,52 @@ async function age(folder: string): Promise<void> {
 
 /** Returns examples of each query. The compiler asks for an example of a new one. */
 function queriesAfter(commands: Commands): readonly (readonly [kind: string, query: unknown])[] {
-  const decoded = commands.map(({ bytes }) =>
-    decodeCommand(payloadIn(bytesOf(bytes)) ?? new Uint8Array(), FORMAT_VERSION),
-  );
+  const decoded = commands.map(commandOf);
   const lock = decoded
     .filter((each) => each?.type === "acquire")
     .find(({ name }) => name === "held");
-  const worker = decoded.findLast((each) => each?.type === "work");
-  if (lock === undefined || worker === undefined) throw new Error("a command is missing");
+  const workers = decoded.filter((each) => each?.type === "work");
+  const [away, worker] = ["away", "trips"].map((name) =>
+    workers.find(({ queue }) => queue === name),
+  );
+  if (lock === undefined || away === undefined || worker === undefined)
+    throw new Error("a command is missing");
+  const request = { name: lock.name, lease: lock.lease, request: lock.request };
   const limit = 100;
-  const examples: { readonly [Each in MachineQuery as Each["type"]]: Omit<Each, "type"> } = {
-    get: { key: "json" },
-    range: { start: "a", end: "z", limit, reverse: true },
-    leases: { limit },
-    locks: { limit },
-    request: { name: lock.name, lease: lock.lease, request: lock.request },
-    worker: { lease: worker.lease, request: worker.request, after: 0, aborts: 0 },
-    "dead-letters": { queue: "sums", after: 0, wait: false },
-    queues: { limit },
-    jobs: { queue: "mail", limit },
-    job: { queue: "sums", id: "done" },
-    schedules: { limit },
-    subscriptions: {},
-    changes: { after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false },
-    call: { machine: "seats", name: "owner", arguments: ["A1"] },
+  const examples: QueryExamples = {
+    get: [{ key: "json" }],
+    range: [{ start: "c", end: "z", limit, reverse: true }],
+    leases: [{ after: lock.lease, limit }, { limit }],
+    locks: [{ name: lock.name, after: request, limit }, { limit }],
+    request: [request],
+    worker: [
+      { lease: away.lease, request: away.request, after: 2, aborts: 0 },
+      { lease: worker.lease, request: worker.request, after: 0 },
+    ],
+    "dead-letters": [{ queue: "sums", after: 0, wait: false }],
+    queues: [{ after: "mail", queue: "sums", limit }, { limit }],
+    jobs: [
+      { queue: "mail", after: "blocked", state: "waiting", limit },
+      { queue: "mail", limit },
+      { queue: "failures", limit },
+    ],
+    job: [
+      { queue: "away", id: "twice", since: 0 },
+      { queue: "away", id: "reported" },
+      { queue: "sums", id: "done" },
+    ],
+    schedules: [{ after: "rarely", limit }, { limit }],
+    subscriptions: [{ after: "news" }, {}],
+    changes: [{ after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false }],
   };
-  const all = Object.entries(examples).map(
-    ([type, fields]) => [type, { type, ...fields }] as const,
+  const all = Object.entries<readonly object[]>(examples).flatMap(([type, list]) =>
+    list.map((fields) => [type, { type, ...fields }] as const),
   );
   return [...all, ["get", "text"]];
 }
 
 async function record(target: string): Promise<void> {
-  const { ids, commands } = await runMember(target);
+  const { ids, calls, commands } = await runMember(target);
   await age(join(target, "member"));
   await foundCluster(
     storageIn(join(target, "restored")),
@@ -183,7 +230,7 @@ async function record(target: string): Promise<void> {
   const token = createToken(SECRET, "shop");
   await writeFile(
     join(target, "recording.json"),
-    textOf({ token, ids, handshakes, messages, history, queries }),
+    textOf({ token, ids, handshakes, messages, history, queries, calls }),
   );
 }
 

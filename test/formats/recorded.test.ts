@@ -9,12 +9,16 @@ import { verifyLog } from "../../src/admin/log.ts";
 import { foundCluster } from "../../src/admin/recovery.ts";
 import { storeIn } from "../../src/embed/data-folder.ts";
 import type { Tables } from "../../src/interfaces/tables.ts";
+import { TO_MEMBER } from "../../src/interfaces/transport.ts";
+import type { ClientLink } from "../../src/interfaces/transport.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { saga } from "../../src/kv/client/jobs/saga.ts";
+import { commands } from "../../src/kv/protocol/commands.ts";
 import { queries } from "../../src/kv/protocol/queries.ts";
 import { kvStore } from "../../src/kv/store.ts";
 import { stateAtEnd } from "../../src/node/members/recovery.ts";
 import { RaftNode } from "../../src/node/node.ts";
+import { BackupSender } from "../../src/server/backup-sender.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
 import { HEADER_BYTES, recordAt, seedOf } from "../../src/storage/log/format.ts";
 import type { Change } from "../../src/storage/log/format.ts";
@@ -23,13 +27,16 @@ import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { createToken } from "../../src/transport/secret.ts";
 import { version as currentVersion } from "../../src/util/version.ts";
 import { FakeSource } from "../kv/support/fake-source.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { closeAll, TestNode } from "../transport/fixtures.ts";
-import { answerTo, fieldsIn, withServer } from "./handshakes.ts";
+import { answerTo, captureHandshakes, fieldsIn, stableFieldsIn, withServer } from "./handshakes.ts";
 import { FORMATS } from "./messages.ts";
 import {
+  askMember,
   BACKUP,
   bytesOf,
   clockAt,
+  commandOf,
   FOLDERS,
   hexOf,
   IDENTITY,
@@ -66,7 +73,7 @@ async function folderFrom(version: string, source: string): Promise<string> {
 }
 
 /** Starts a member one day after the recording. */
-async function clientOf(folder: string): Promise<KvClient> {
+async function startMember(folder: string): Promise<{ client: KvClient; link: ClientLink }> {
   const clock = clockAt(RECORDED_AT + 86_400_000);
   const network = new MemoryNetwork({ clock });
   const { id, address } = MEMBER;
@@ -84,7 +91,7 @@ async function clientOf(folder: string): Promise<KvClient> {
     await client.close();
     await node.stop();
   });
-  return client;
+  return { client, link };
 }
 
 describe.each(versions)("the recording of %s", (version) => {
@@ -114,8 +121,20 @@ describe.each(versions)("the recording of %s", (version) => {
     },
   );
 
+  test("this build begins each handshake with the same fields, so that the recorded version can read it", async () => {
+    const sent = (await captureHandshakes()).map(stableFieldsIn);
+
+    for (const { kind, bytes } of handshakes) {
+      const recorded = stableFieldsIn(bytesOf(bytes));
+      expect(sent.find(([first]) => first === kind)?.slice(0, recorded.length)).toEqual(recorded);
+    }
+  });
+
   test.each([
-    ["welcome", { name: "n2", nodeId: "n2/a", clusterUid: "uid", stateMachine: "counter" }],
+    [
+      "welcome",
+      { name: "n2", nodeId: "n2/a", clusterUid: "uid", formatVersion: 1, stateMachine: "counter" },
+    ],
     ["refused", { code: "RAFT_WRONG_CLUSTER" }],
   ])("a member understands the answer %s to its handshake", async (kind, expected) => {
     const answer = bytesOf(handshakes.find((each) => each.kind === kind)?.bytes ?? "");
@@ -166,12 +185,14 @@ describe.each(versions)("the recording of %s", (version) => {
   test.each([...FOLDERS, BACKUP])(
     "a member that starts from %s goes on with the unfinished work",
     async (source) => {
-      const client = await clientOf(await folderFrom(version, source));
+      const { client, link } = await startMember(await folderFrom(version, source));
 
       const keys = ["text", "number", "json", "expiring", "expired", "leased"];
       const values = await Promise.all(keys.map(async (key) => (await client.get(key)).value));
       expect(values).toEqual(["grüße!", -1.5, { list: [1, null, true] }, "v", undefined, "v"]);
       expect(await client.use(seats).owner("A1")).toBe("ann");
+      for (const { bytes, answer } of recording.calls)
+        expect(await askMember(MEMBER.address, link, bytes)).toMatchObject(answer);
       expect(await client.queue("sums").result("done")).toBe(42);
       expect(await client.queue("sums").get("dead")).toMatchObject({
         state: "dead",
@@ -213,6 +234,25 @@ describe.each(versions)("the recording of %s", (version) => {
   );
 });
 
+describe("the formats that are too small for a recording", () => {
+  test("a backup begins with the term, the time and the state machine, and ends with null", async () => {
+    const chunk = Uint8Array.of(1);
+    const chunks = ReadableStream.from([chunk]);
+    const state = { index: 41, term: 7, time: 5000, stateMachine: "counter", chunks };
+    const sender = new BackupSender(async () => state, new ManualClock());
+
+    const parts = [await sender.part(0), await sender.part(1), await sender.part(2)];
+
+    expect(parts).toEqual(
+      [[7, 5000, "counter"], chunk, null].map((value) => ({ index: 41, value })),
+    );
+  });
+
+  test("a client asks for a relay to a certain member with the prefix member/", () => {
+    expect(TO_MEMBER).toBe("member/");
+  });
+});
+
 describe("the recordings are complete (if not, raise the version and run npm run formats:record)", () => {
   const recordings = versions.map(recordingOf);
 
@@ -231,9 +271,15 @@ describe("the recordings are complete (if not, raise the version and run npm run
     ];
     const recorded = recordings.flatMap((each) => [
       ...each.messages.map(({ format, kind }) => `${format} ${kind}`),
-      ...each.queries.map(({ kind }) => `query ${kind}`),
+      ...[...each.queries, ...each.calls].map(({ kind }) => `query ${kind}`),
     ]);
     expect(kinds.filter((kind) => !recorded.includes(kind))).toEqual([]);
+  });
+
+  test("each type of command is applied in a recorded history", () => {
+    const entries = recordings.flatMap(({ history }) => history);
+    const applied = entries.map((entry): string | undefined => commandOf(entry)?.type);
+    expect(Object.keys(commands).filter((type) => !applied.includes(type))).toEqual([]);
   });
 
   test("each table of the store has a recorded record", async () => {

@@ -3,14 +3,18 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { connectOnce } from "../../src/client/member-connection.ts";
 import { decode } from "../../src/codec/msgpack.ts";
 import { systemClock } from "../../src/interfaces/clock.ts";
 import type { Clock } from "../../src/interfaces/clock.ts";
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import type { ClientLink } from "../../src/interfaces/transport.ts";
+import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
 import { unpackQuery } from "../../src/kv/protocol/queries.ts";
 import { kvStore } from "../../src/kv/store.ts";
+import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
 import { decodeSnapshot } from "../../src/tables/records.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
@@ -44,7 +48,12 @@ export const seats = defineMachine("seats", {
       owners.set(seat, user);
     },
   },
-  queries: { owner: ({ owners }, seat: string) => owners.get(seat) },
+  queries: {
+    owner: ({ owners }, seat: string) => owners.get(seat),
+    price() {
+      throw Object.assign(new Error("sold out"), { code: "SOLD_OUT" });
+    },
+  },
 });
 
 /** The content of the file `recording.json`. All bytes are hexadecimal digits, and all values are results of `plain`. */
@@ -69,6 +78,8 @@ export interface Recording {
     readonly bytes: string;
     readonly answer: object;
   }[];
+  /** Queries of a machine, which only a running member answers. */
+  readonly calls: Recording["queries"];
   /** The texts that other systems have seen, and that must stay the same. */
   readonly ids: { readonly twoPhase: string; readonly idempotencyKey: string };
 }
@@ -83,6 +94,12 @@ export function recordingOf(version: string): Recording {
 
 export const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 export const bytesOf = (hex: string): Uint8Array => Buffer.from(hex, "hex");
+
+/** Returns the command of the store in an entry of a history, or `undefined` if the entry opens or closes a session. */
+export function commandOf({ bytes }: { readonly bytes: string }): KvCommand | undefined {
+  const entry = decodeSessionCommand(bytesOf(bytes));
+  return entry && "payload" in entry ? decodeCommand(entry.payload, FORMAT_VERSION) : undefined;
+}
 
 /** Converts a value to JSON data. Leaves out fields that are `undefined`, and the cached encoding of a log entry. */
 export function plain(value: unknown): object {
@@ -118,6 +135,16 @@ export async function recordsIn(
   return records;
 }
 
+/** Sends a query to a running member, and returns the answer as it has arrived. */
+export async function askMember(address: string, link: ClientLink, bytes: string): Promise<object> {
+  const connection = await connectOnce(address, { link, clock: systemClock, timeoutMs: 30_000 });
+  try {
+    return plain((await connection.request({ type: "read", query: bytesOf(bytes) })).value);
+  } finally {
+    connection.close();
+  }
+}
+
 /** A store in memory whose clock stands still. It gets commands and queries as bytes. */
 export class Replay {
   readonly #store = kvStore({ clock: new ManualClock() });
@@ -131,11 +158,11 @@ export class Replay {
     return plain(result);
   }
 
-  /** Only checks the query of a machine, because the server answers it. */
+  /** Cannot answer the query of a machine: use `askMember` for it. */
   async ask(bytes: string): Promise<object> {
     const query = unpackQuery(decode(bytesOf(bytes)));
     // Only a leader answers the query of a worker.
     this.#store.whileLeading({ ...this.#last, formatVersion: undefined });
-    return query.type === "call" ? {} : plain(await this.machine.query?.(query, this.#last.index));
+    return plain(await this.machine.query?.(query, this.#last.index));
   }
 }

@@ -1,16 +1,25 @@
-/** Uses a store so that each of its tables has a record. The recorder runs this, and `recorded.test.ts` goes on from there. */
+/** Uses a store so that it applies each command, and each of its tables has a record. The recorder runs this, and `recorded.test.ts` goes on from there. */
 
+import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import type { KvClient } from "../../src/kv/client/client.ts";
 import { saga } from "../../src/kv/client/jobs/saga.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import type { JobEnd } from "../../src/kv/protocol/jobs.ts";
 import { FakeSource, hang, refuse } from "../kv/support/fake-source.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
 
-const YEAR_MS = 365 * 86_400_000;
+/** Writes a command to the log without a client, and returns its index. */
+export type Propose = (command: KvCommand) => Promise<number>;
+
+const DAY_MS = 86_400_000;
+const YEAR_MS = 365 * DAY_MS;
+const HOLDER = { host: "recorder", process: 7, wallTime: RECORDED_AT };
 
 /** Leaves a lease, two requests for a lock, a worker and a transaction of two phases unfinished. */
-export async function fillStore(client: KvClient): Promise<Recording["ids"]> {
+export async function fillStore(client: KvClient, propose: Propose): Promise<Recording["ids"]> {
+  await fireSchedule(client);
   await writeKeys(client);
   await client.use(seats).reserve("A1", "ann");
   await client
@@ -26,14 +35,22 @@ export async function fillStore(client: KvClient): Promise<Recording["ids"]> {
     .catch(() => undefined);
   await client.semaphore("pool", { permits: 2 }).acquire();
   await (await client.grantLease()).release();
-  await client.put("leased", "v", { lease: await client.grantLease({ ttlMs: 86_400_000 }) });
+  await client.put("leased", "v", { lease: await client.grantLease({ ttlMs: DAY_MS }) });
 
   await addWaitingJobs(client);
   await endJobs(client);
+  await sendRareCommands(propose);
+  await failJobs(client, propose);
   const ids = { idempotencyKey: await beginSaga(client), twoPhase: await beginTwoPhase(client) };
   // The session keeps this result, which is too large for its own record.
   await client.put("large", "", { previous: true });
   return ids;
+}
+
+/** `addWaitingJobs` changes this schedule later. It keeps its last occurrence. */
+async function fireSchedule(client: KvClient): Promise<void> {
+  await client.schedule("rarely", { everyMs: 1000, queue: "reports", data: 7 });
+  while ((await client.listSchedules())[0]?.last === undefined) await delay(10);
 }
 
 async function writeKeys(client: KvClient): Promise<void> {
@@ -100,6 +117,73 @@ async function endJobs(client: KvClient): Promise<void> {
     await working;
   }
   await client.queue("removed").remove();
+}
+
+/** Sends the commands that a client sends only at certain moments, or never. */
+async function sendRareCommands(propose: Propose): Promise<void> {
+  // Version 1 is not the next one, so each later build must refuse this command, too.
+  await propose({ type: "format", version: 1 });
+  await propose({ type: "get", key: "json" });
+  await propose({ type: "call", machine: "seats", name: "reserve", arguments: [], id: "call" });
+
+  const revoked = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
+  await propose({ type: "put", key: "revoked", value: "v", lease: { id: revoked } });
+  await propose({ type: "revoke-lease", lease: revoked });
+  await propose({ type: "renew-lease", lease: revoked, lowestRequest: 1 });
+
+  // This worker stays away, with a report and a job that it must abort.
+  const lease = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
+  const [worker, queue] = [{ lease, request: 1 }, "away"];
+  const [reported, aborted] = [jobOf(queue, "reported"), jobOf(queue, "aborted")];
+  await propose({ type: "job-pack", jobs: [reported, undefined, aborted] });
+  await propose({ type: "work", ...worker, queue, concurrency: 2 });
+  await propose({ type: "attendance", workers: [{ ...worker, awayAfter: 2 }] });
+  await propose({ type: "report", ...worker, reports: [{ claim: 1, report: "50" }] });
+  await propose({ type: "cancel-job", queue, id: "aborted" });
+  await propose({ type: "renew-lease", lease, lowestRequest: 3 });
+
+  // The query `job` finds one of these two jobs with `since`, and the other one without.
+  await propose(jobOf(queue, "twice"));
+  await propose({ type: "cancel-job", queue, id: "twice" });
+  await propose(jobOf(queue, "twice"));
+  await propose({ type: "job-pack", jobs: [undefined, jobOf(queue, "twice")] });
+}
+
+/** Lets attempts fail in several ways. The back-off is long, so that the last records still show it. */
+async function failJobs(client: KvClient, propose: Propose): Promise<void> {
+  const queue = "failures";
+  await client.queue(queue).configure({ backoff: { baseMs: 10 * DAY_MS, maxMs: 30 * DAY_MS } });
+  const lease = await propose({ type: "grant-lease", ttlMs: 2000, ...HOLDER });
+  await propose({ type: "put", key: "lapsed", value: "v", lease: { id: lease } });
+  const worker = { lease, request: 1 };
+  await propose({ type: "work", ...worker, queue, concurrency: 2 });
+  let claim = 0;
+  const finish = (end: JobEnd) => propose({ type: "finish", ...worker, ends: [end] });
+
+  // The back-off doubles for the second attempt, and reaches its maximum with the third one.
+  for (const attempts of [2, 3]) {
+    const id = `failed-${attempts}`;
+    await propose(jobOf(queue, id));
+    for (let attempt = 1; attempt <= attempts; attempt += 1) {
+      if (attempt > 1) await propose({ type: "reschedule", queue, id, delayMs: 0 });
+      await finish({ type: "failed", claim: (claim += 1), reason: "no luck" });
+    }
+  }
+
+  await propose(jobOf(queue, "redriven"));
+  await finish({ type: "dead", claim: (claim += 1), reason: "no luck", isFinal: true });
+  await propose({ type: "redrive", queue, id: "redriven" });
+
+  // The worker keeps the redriven job until its lease expires, and returns the other one.
+  await propose(jobOf(queue, "returned"));
+  await propose({ type: "attendance", workers: [{ ...worker, awayAfter: claim + 1 }] });
+  while ((await client.listLeases()).some(({ id }) => id === lease)) await delay(10);
+  const { delayed, waiting } = await client.queue(queue).status();
+  assert.deepEqual([delayed, waiting], [3, 1], "the leader has taken jobs back: run this again");
+}
+
+function jobOf(queue: string, id: string): KvCommand<"enqueue"> {
+  return { type: "enqueue", queue, id, data: "0" };
 }
 
 /** Returns the idempotency key of the step that never ends. */
