@@ -48,7 +48,7 @@ test("clients behind a balancer get answers of the leader on connections that fo
   // The generator itself must put clients behind a balancer.
   const schedules = Array.from({ length: 100 }, (_, seed) => generate(seed, { ...SHORT, nodes: 3 }))
     .filter(({ clients }) => clients.some(({ hasBalancer }) => hasBalancer))
-    .slice(0, 4);
+    .slice(0, 10);
 
   for (const schedule of schedules)
     expect((await runProfile(schedule)).violation, `seed ${schedule.seed}`).toBeUndefined();
