@@ -163,6 +163,39 @@ export function withStaleConfiguration(
   ];
 }
 
+/**
+ * A leader adds a fourth voter, and only this one receives the joint configuration. The other two elect a leader, which cancels the change.
+ * These are the only faults of the seed, because others would disturb them. Needs four nodes.
+ */
+export function drawCancelledJoint(
+  rng: Rng,
+  { nodes, durationMs, raft }: Pick<FaultContext, "nodes" | "durationMs" | "raft">,
+): readonly Fault[] {
+  const timeoutMs = raft.electionTimeoutMs ?? 500;
+  const order = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
+  const [leader = 0, , , added = 0] = order;
+  const at = (timeouts: number): When => ({ type: "at", atMs: timeouts * timeoutMs });
+  const changeTo = (count: number): Action => ({
+    type: "change-members",
+    voters: setOf(order.slice(0, count)),
+    learners: 0,
+    times: 1,
+  });
+  const joint = { event: "appends-joint", fromMs: 8 * timeoutMs, untilMs: durationMs } as const;
+  const side = setOf([leader, added]);
+  const drafts: readonly Draft[] = [
+    { when: at(4), action: changeTo(3) },
+    { when: at(7), action: { type: "transfer", to: leader } },
+    { when: at(8), action: changeTo(4) },
+    {
+      when: { type: "on", ...joint, times: 1, delayMs: 0 },
+      action: { type: "partition", side, clients: false, forMs: 8 * timeoutMs },
+    },
+    { when: at(14), action: { type: "cancel-change" } },
+  ];
+  return drafts.map((draft, id) => ({ id, ...draft }));
+}
+
 /** Recovers or restores the cluster, mostly at a step of a change. */
 function drawRecoveries(rng: Rng, { nodes, durationMs }: FaultContext): readonly Draft[] {
   return Array.from({ length: rng.pick([0, 0, 1, 3]) }, () => {

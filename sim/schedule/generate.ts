@@ -7,6 +7,7 @@
 import type { NodeLimits, SnapshotPolicy } from "../../src/node/options.ts";
 import { MAX_CHUNK_BYTES } from "../../src/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
+import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
 import { PROGRAM_TYPES } from "./schedule.ts";
@@ -51,7 +52,9 @@ function generateForRaft(seed: number, options: GenerateOptions): Schedule {
     const isRead = operation.type === "get" || operation.type === "local-get";
     return isRead ? operation : { ...operation, type: "put" };
   });
-  return { ...schedule, profile: "raft", operations };
+  const hasPattern = faults === "members" && schedule.nodes >= 4 && rng.chance(100_000);
+  const pattern = hasPattern ? { faults: drawCancelledJoint(rng, schedule) } : {};
+  return { ...schedule, profile: "raft", operations, ...pattern };
 }
 
 function generateWith(seed: number, profile: FaultProfile, options: GenerateOptions): Schedule {
