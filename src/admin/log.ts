@@ -157,16 +157,21 @@ function describeCommand(
   return { type, content: plain(fields) as DescribedEntry["content"] };
 }
 
+/** Number of levels of a command that are shown. Valid ones have fewer, but members of 0.2.0 have accepted further fields with any content. */
+const MAX_DEPTH = 20;
+
 /** Converts bytes to text if they are text, and otherwise to hexadecimal digits. Leaves out properties that are `undefined`. */
-function plain(value: unknown): unknown {
+function plain(value: unknown, depth: number = 0): unknown {
+  if (depth > MAX_DEPTH) return "...";
+  if (typeof value === "bigint") return String(value);
   if (value instanceof Uint8Array) {
     const bytes = Buffer.from(value);
     return isUtf8(bytes) && !bytes.some((byte) => byte < 32)
       ? bytes.toString()
       : { hex: bytes.toString("hex") };
   }
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map((item) => plain(item, depth + 1));
   if (!isObject(value)) return value;
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
-  return Object.fromEntries(fields.map(([name, field]) => [name, plain(field)]));
+  return Object.fromEntries(fields.map(([name, field]) => [name, plain(field, depth + 1)]));
 }

@@ -135,3 +135,24 @@ test("quorate log --verify says which part of the snapshot is damaged", async ()
   );
   expect(code).toBe(1);
 });
+
+test.each([
+  ["3,000 levels", Buffer.concat([Buffer.alloc(3000, 0x91), Buffer.of(0)])],
+  ["a big integer", Buffer.of(0xd4, 0x42, 1)],
+])("quorate log prints all entries if a value has a further field with %s", async (_, field) => {
+  const put = { type: "put", key: "k", value: { json: "1" }, previous: true } as const;
+  // In MessagePack: a map with one field, and the same map with a second field "x".
+  const [valid, odd] = ["de0001a46a736f6ea131", `de0002a46a736f6ea131a178${field.toString("hex")}`];
+  const entry = stored(7, put);
+  const hex = Buffer.from(entry.payload).toString("hex");
+  expect(hex).toContain(valid);
+  const storage = await openStorage();
+  const payload = Buffer.from(hex.replace(valid, odd), "hex");
+  await storage.write(write(1, { entries: [{ ...entry, payload }] }));
+  await storage.close();
+
+  const [text, json] = [await quorate("log", folder), await quorate("log", folder, "--json")];
+
+  expect(text.stdout).toMatch(/key="greeting"[^]*\n7 /);
+  expect(json.stdout).toContain('"index":7');
+});
