@@ -28,7 +28,7 @@ export type {
 } from "../interfaces/members.ts";
 
 export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./protocol/values.ts";
-export { dataIn as valueFromJson } from "./protocol/plain-data.ts";
+export { valueFromJson } from "./protocol/plain-data.ts";
 export { MAX_KEY_TTL_MS } from "./protocol/keys.ts";
 export { MAX_DEAD_LETTERS } from "./protocol/jobs.ts";
 export { MAX_TRANSACTION_ITEMS } from "./protocol/transactions.ts";

@@ -4,8 +4,15 @@ import { callRules } from "../../client/calls.ts";
 import type { Calls } from "../../client/calls.ts";
 import type { CallOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
-import { rejection } from "../../errors.ts";
-import { checkOptions, integer, isObject, throwIfInvalid } from "../../util/check-options.ts";
+import { messageOf, rejection } from "../../errors.ts";
+import type { Logger } from "../../interfaces/logger.ts";
+import {
+  checkOptions,
+  format,
+  integer,
+  isObject,
+  throwIfInvalid,
+} from "../../util/check-options.ts";
 import { prefixRule } from "../protocol/changes.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import type { KvValue } from "../protocol/values.ts";
@@ -26,13 +33,17 @@ const RETRY_MS = 1000;
 /** Loads the keys, which are relative to the prefix `base`. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
 export async function loadCache<Value>(
   calls: Calls,
+  logger: Logger | undefined,
   options: CacheOptions,
   base: string = "",
 ): Promise<KvCache<Value>> {
   checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
   const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
   const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base);
-  return new KvCache(calls, reader, await reader.state({ signal, timeoutMs }));
+  const state = await reader.state({ signal, timeoutMs });
+  return new KvCache(calls, reader, state, (problem) =>
+    logger?.warn(`the cache of ${format(base + prefix)} keeps its last values: ${problem}`),
+  );
 }
 
 /**
@@ -54,13 +65,18 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
    *
    * @hidden
    */
-  constructor(calls: Calls, reader: ChangeReader, { event, position }: Step) {
+  constructor(
+    calls: Calls,
+    reader: ChangeReader,
+    { event, position }: Step,
+    warn: (problem: string) => void,
+  ) {
     this.#calls = calls;
     this.#reader = reader;
     this.#position = position;
     this.#change(event.changes);
     const ignore = onAbort(calls.closing, () => this.close());
-    void this.#follow().finally(ignore);
+    void this.#follow(warn).finally(ignore);
   }
 
   /**
@@ -146,13 +162,18 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     return this.entries();
   }
 
-  async #follow(): Promise<void> {
+  /** Calls `warn` for the first error after each success. */
+  async #follow(warn: (problem: string) => void): Promise<void> {
     const { signal } = this.#ending;
+    let hasWarned = false;
     while (!signal.aborted && !this.#calls.closing.aborted) {
       try {
         this.#apply(await this.#reader.next(this.#position, true, { signal }));
-      } catch {
-        // All members have refused this client, which an operator can correct, or the keys change too fast to be loaded now.
+        hasWarned = false;
+      } catch (error) {
+        // All members have refused this client, their answers are invalid, or the keys change too fast to be loaded now.
+        if (!hasWarned && !signal.aborted) warn(messageOf(error));
+        hasWarned = true;
         await pause(this.#calls.settings.clock, RETRY_MS, signal);
       }
     }

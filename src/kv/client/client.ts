@@ -91,7 +91,7 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
   readonly leaseTtlMs?: number | undefined;
   /**
    * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a cron job that fails,
-   * or a problem in the recovery of two-phase commit. Default: `console`.
+   * a cache that cannot follow the store, or a problem in the recovery of two-phase commit. Default: `console`.
    */
   readonly logger?: Logger | undefined;
 }
@@ -260,6 +260,7 @@ export class KvClient implements AsyncDisposable {
     return new KvTable(
       this,
       this.#calls,
+      this.#leases.settings.logger,
       name === undefined ? (owner as string) : nameIn(owner, name),
     );
   }
@@ -388,7 +389,7 @@ export class KvClient implements AsyncDisposable {
    * unavailable, the cache keeps its last values. Rejects like a read.
    */
   cache(options: CacheOptions): Promise<KvCache> {
-    return loadCache(this.#calls, options);
+    return loadCache(this.#calls, this.#leases.settings.logger, options);
   }
 
   /**

@@ -140,7 +140,7 @@ class Registration implements KvRegistration {
 
 function checkedLoad(load: () => number): number {
   const value = load();
-  if (Number.isFinite(value) && value >= 0) return value;
+  if (isLoad(value)) return value;
   const text = `load must return a number of at least 0, not ${format(value)}`;
   throw rejection("RAFT_INVALID_OPTION", text);
 }
@@ -187,13 +187,13 @@ export class KvService implements Disposable {
     this.#random = random;
   }
 
-  /** The current instances by address. */
+  /** The current instances by address. Keys whose value is not a load are left out. */
   get instances(): ReadonlyMap<string, ServiceInstance> {
     const instances = new Map<string, ServiceInstance>();
-    for (const [key, value] of this.#cache) {
+    for (const [key, load] of this.#cache) {
       const address = key.slice(this.#prefix.length);
       // The keys of a service whose name continues with a slash have the same beginning.
-      if (isAddress(address)) instances.set(address, { address, load: Number(value) });
+      if (isAddress(address) && isLoad(load)) instances.set(address, { address, load });
     }
     return instances;
   }
@@ -220,6 +220,10 @@ export class KvService implements Disposable {
   [Symbol.dispose](): void {
     this.close();
   }
+}
+
+function isLoad(value: unknown): value is number {
+  return Number.isFinite(value) && Number(value) >= 0;
 }
 
 function isAddress(text: string): boolean {

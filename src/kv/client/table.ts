@@ -4,6 +4,7 @@ import type { Calls } from "../../client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../client/options.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
+import type { Logger } from "../../interfaces/logger.ts";
 import { format, isObject, must, oneOf, throwIfInvalid } from "../../util/check-options.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
@@ -69,18 +70,20 @@ export class KvTable<Value> {
   readonly #prefix: string;
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
+  readonly #logger: Logger | undefined;
 
   /**
    * Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`.
    *
    * @hidden
    */
-  constructor(keys: KeyCalls, calls: Calls, name: string) {
+  constructor(keys: KeyCalls, calls: Calls, logger: Logger | undefined, name: string) {
     throwIfInvalid(nameRule("the name of a table", name));
     this.name = name;
     this.#prefix = `${name}/`;
     this.#keys = keys;
     this.#calls = calls;
+    this.#logger = logger;
   }
 
   /** Returns the value of a key, like `KvClient.get`. */
@@ -145,7 +148,8 @@ export class KvTable<Value> {
   cache(
     options: CallOptions & { readonly prefix?: string | undefined } = {},
   ): Promise<KvCache<Value>> {
-    return loadCache(this.#calls, { ...options, prefix: options.prefix ?? "" }, this.#prefix);
+    const all = { ...options, prefix: options.prefix ?? "" };
+    return loadCache(this.#calls, this.#logger, all, this.#prefix);
   }
 }
 

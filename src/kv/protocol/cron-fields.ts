@@ -90,10 +90,9 @@ export function fieldsOf(
     if (!months.includes(date.getUTCMonth() + 1)) return false;
     const [day, weekday] = [date.getUTCDate(), date.getUTCDay()];
     const isDay = days.some((item) => (typeof item === "number" ? item === day : item(date)));
-    const isWeekday = weekdays.some((item) =>
-      typeof item === "number" ? item % 7 === weekday : item(date),
-    );
-    return isEitherDay ? isDay || isWeekday : isDay && isWeekday;
+    // The leader asks this for each day of decades if an expression never occurs.
+    if (isDay === isEitherDay) return isDay;
+    return weekdays.some((item) => (typeof item === "number" ? item % 7 === weekday : item(date)));
   };
   return { seconds: sorted(seconds), minutes: sorted(minutes), hours: sorted(hours), hasDay };
 }
@@ -112,7 +111,7 @@ function problemWith(name: string, field: Field, text: string = ""): string {
 /** Returns the items of a field, or `undefined` if it is invalid. */
 function itemsIn(text: string = "", field: Field): readonly Item[] | undefined {
   const items = new Set<Item>();
-  for (const item of text.toUpperCase().split(",")) {
+  for (const item of new Set(text.toUpperCase().split(","))) {
     const test = field.special?.(item);
     const found = test === undefined ? valuesIn(item, field) : [test];
     if (found === undefined) return undefined;

@@ -106,20 +106,59 @@ export function textOf(name: string, data: unknown, options: TextOptions): strin
   return write(data) ? text : undefined;
 }
 
-/** Parses the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. A field `__proto__` is a field like any other. Throws a `SyntaxError` if the text is not JSON. */
-export function dataIn(text: string): KvValue {
-  // Parsing is several times faster without a function.
-  return JSON.parse(text, text.includes(`${BYTES}"`) ? revive : undefined) as KvValue;
+/**
+ * Parses the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. A field `__proto__` is a field like any other. Throws a
+ * `SyntaxError` if the text is not JSON, has more than 100 nested arrays and objects, or has a number that is not finite, such as 1e999.
+ */
+export function valueFromJson(text: string): KvValue {
+  // A reviver of `JSON.parse` would be several times slower, and would recurse without a limit.
+  return revived(JSON.parse(text), text.includes(`${BYTES}"`), 1) as KvValue;
 }
 
-function revive(_: string, item: unknown): unknown {
-  if (!isObject(item) || Array.isArray(item)) return item;
-  const base64 = item[BYTES];
+/**
+ * Returns the data of a stored text. Members do not parse such texts, so it can be invalid. Then the result is the text itself: one bad
+ * record must not stop the readers of the others, and every application could have stored a string.
+ */
+export function dataIn(text: string): KvValue {
+  const data = validDataIn(text);
+  return data === undefined ? text : data;
+}
+
+/** Returns whether `valueFromJson` accepts the text. */
+export function isDataText(text: string): boolean {
+  return validDataIn(text) !== undefined;
+}
+
+function validDataIn(text: string): KvValue | undefined {
+  try {
+    return valueFromJson(text);
+  } catch (error) {
+    // Other errors, such as a stack overflow, say nothing about the text.
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}
+
+/** Checks parsed JSON, and converts its bytes. Changes `item`, whose level is `depth`. */
+function revived(item: unknown, hasBytes: boolean, depth: number): unknown {
+  if (item === Infinity || item === -Infinity) throw new SyntaxError("a number is too large");
+  if (!isObject(item)) return item;
+  const base64 = hasBytes ? item[BYTES] : undefined;
   if (typeof base64 === "string") return new Uint8Array(Buffer.from(base64, "base64"));
+  if (depth > MAX_DEPTH)
+    throw new SyntaxError(`the text has more than ${MAX_DEPTH} nested arrays and objects`);
+  if (Array.isArray(item)) {
+    for (let at = 0; at < item.length; at += 1) item[at] = revived(item[at], hasBytes, depth + 1);
+    return item;
+  }
+  if (!hasBytes) {
+    for (const field in item) revived(item[field], hasBytes, depth + 1);
+    return item;
+  }
   return Object.fromEntries(
     Object.entries(item).map(([field, value]) => [
       LIKE_BYTES.test(field) ? field.slice(1) : field,
-      value,
+      revived(value, hasBytes, depth + 1),
     ]),
   );
 }

@@ -1,7 +1,7 @@
 /** Tests of sagas. Their steps write to a list, so each test shows what has run and in which order. */
 
 import { afterEach, expect, test } from "vitest";
-import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
+import type { JobAttempt, JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
 import { saga } from "../../../src/kv/client/jobs/saga.ts";
 import type { SagaContext, SagaStep } from "../../../src/kv/client/jobs/saga.ts";
 import { pause } from "../../../src/util/scope.ts";
@@ -378,3 +378,21 @@ test("invalid steps are refused", () => {
   ];
   expect(() => saga(twice)).toThrow('the list of names contains "a" twice');
 });
+
+test.each(["{oops", "null", "[null]", '[{"name":"a","hasEnded":true,"problem":{"toString":1}}]'])(
+  "store rule 121: a job whose progress %s is not that of a saga becomes a dead letter",
+  async (progress) => {
+    const { clock, events } = await start();
+    const handler = saga([step("a"), step("b")]);
+    world.work(async (job, tx) => {
+      await (job as JobAttempt).record(progress, undefined);
+      return handler(job, tx);
+    });
+
+    await world.enqueue("odd");
+    await clock.advance(100);
+
+    expect(steps).toEqual([]);
+    expect(events.at(-1)).toMatch(/^dead odd 1 the progress of the job is not a list of steps/);
+  },
+);

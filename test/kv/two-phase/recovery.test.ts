@@ -1,6 +1,7 @@
 /** Tests of the recovery of two-phase commit. */
 
 import { describe, expect, test } from "vitest";
+import { twoPhaseMetrics } from "../../../src/metrics/index.ts";
 import type { MemoryDisk } from "../../../src/storage/memory.ts";
 import { copyOf } from "../support/copies.ts";
 import { Gate, hang, refuse } from "../support/fake-source.ts";
@@ -213,3 +214,31 @@ describe.each([0, 1, 10])(
     );
   },
 );
+
+test.each([
+  { id: 7 },
+  { id: "another" },
+  { name: null },
+  { sources: null },
+  { pending: 1 },
+  { pending: [{ toString: 1 }] },
+  { decidedAt: { valueOf: 1, toString: 1 } },
+  { decidedAt: 1e300 },
+])("two-phase rule 12: recovery, lists and metrics skip a record with %j", async (change) => {
+  const shop = await Shop.start();
+  const { client } = shop.process();
+  const id = await leaveDecided(shop, ["b"]);
+  const [record] = (await shop.clock.settle(client.range({ limit: 1 }))).entries;
+  // Its key comes before that of the real record.
+  const odd = { ...(record?.value as object), id: id.slice(0, 36), ...change };
+  await shop.clock.settle(client.put(`_two-phase/${id.slice(0, 36)}`, odd));
+
+  const listed = await shop.clock.settle(client.listTwoPhase());
+  const metrics = await shop.clock.settle(twoPhaseMetrics(await shop.world.cluster.leader()));
+  await shop.recover(1000);
+
+  expect(listed).toMatchObject([{ id }]);
+  expect(metrics).toContain("quorate_two_phase_unfinished{} 1\n");
+  expect(await shop.state()).toEqual({ ...EVERYWHERE, records: 1 });
+  expect(shop.warnings).toEqual([]);
+});

@@ -82,7 +82,12 @@ test("store rule 28: a late answer does not replace newer values", async () => {
   const calls = new Calls("n1:1");
   const answers: ((step: Step) => void)[] = [];
   const next = (): Promise<Step> => new Promise((resolve) => answers.push(resolve));
-  const cache = new KvCache(calls, { next } as unknown as ChangeReader, stateAt(1));
+  const cache = new KvCache(
+    calls,
+    { next } as unknown as ChangeReader,
+    stateAt(1),
+    () => undefined,
+  );
 
   const reached = cache.reached(3);
   answers[1]?.(stateAt(3));

@@ -6,7 +6,7 @@ import { isError, messageOf, RaftError } from "../../../errors.ts";
 import type { Clock, Timer } from "../../../interfaces/clock.ts";
 import { format, integer, isObject, throwIfInvalid } from "../../../util/check-options.ts";
 import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
-import { dataIn } from "../../protocol/plain-data.ts";
+import { valueFromJson } from "../../protocol/plain-data.ts";
 import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
@@ -126,8 +126,13 @@ export class JobAttempt implements KvJob {
 
   /** Parsed when it is first read, so that invalid data counts as an error of the handler. */
   get data(): unknown {
-    this.#data ??= { parsed: dataIn(this.job.data) };
-    return this.#data.parsed;
+    try {
+      this.#data ??= { parsed: valueFromJson(this.job.data) };
+      return this.#data.parsed;
+    } catch (cause) {
+      const text = `the data of the job is not plain data: ${messageOf(cause)}`;
+      throw new RaftError("RAFT_INVALID_COMMAND", text, { cause });
+    }
   }
 
   get attempt(): number {

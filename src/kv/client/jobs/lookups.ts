@@ -62,6 +62,9 @@ export interface KvJobPage<Data = unknown, Result = unknown> {
   readonly next: string | undefined;
 }
 
+/** The last moment that a `Date` can have. Members accept later ones. */
+const MAX_DATE_MS = 8.64e15;
+
 const listRules = {
   ...readRules,
   state: oneOf(...JOB_STATES),
@@ -138,7 +141,10 @@ export class JobLookups {
       resultProblem,
       error,
       addedAt: dateOf(job.addedAt),
-      dueAt: job.at === undefined ? dateOf(isQueued ? time : undefined) : new Date(job.at),
+      dueAt:
+        job.at === undefined
+          ? dateOf(isQueued ? time : undefined)
+          : new Date(Math.min(job.at, MAX_DATE_MS)),
       startedAt: dateOf(state === "running" ? time : job.startedAt),
       endedAt: dateOf(isQueued || state === "running" ? undefined : time),
       host,

@@ -10,6 +10,7 @@ import {
   format,
   group,
   identifier,
+  isObject,
   must,
   throwIfInvalid,
 } from "../../../util/check-options.ts";
@@ -100,7 +101,9 @@ export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandl
   );
   return async (job) => {
     if (!(job instanceof JobAttempt)) throw new TypeError("a saga needs the job of KvQueue.work");
-    const recorded = dataIn(job.recorded ?? "[]") as unknown as RecordedStep[];
+    const recorded: unknown = dataIn(job.recorded ?? "[]");
+    if (!Array.isArray(recorded) || !recorded.every(isRecordedStep))
+      return job.deadLetter("the progress of the job is not a list of steps: delete the job", true);
     const unknown = recorded.find(({ name }) => steps.every((step) => step.name !== name));
     if (unknown !== undefined) {
       const problem = `the job has started the step ${format(unknown.name)}, which the saga does not have`;
@@ -109,6 +112,13 @@ export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandl
     if (job.job.isUndoing) await undo(steps, job, recorded);
     else await run(steps, job, recorded);
   };
+}
+
+/** Every worker of the queue can record any text. */
+function isRecordedStep(step: unknown): step is RecordedStep {
+  if (!isObject(step)) return false;
+  const { name, hasEnded, problem = "" } = step;
+  return typeof name === "string" && typeof hasEnded === "boolean" && typeof problem === "string";
 }
 
 /** Executes all steps whose end is not recorded. */

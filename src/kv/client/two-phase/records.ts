@@ -17,7 +17,7 @@ import type { Calls } from "../../../client/calls.ts";
 import type { CallOptions } from "../../../client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, rejection } from "../../../errors.ts";
-import { isObject } from "../../../util/check-options.ts";
+import { identifier, isObject } from "../../../util/check-options.ts";
 import { randomBits } from "../../../util/random.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
@@ -161,7 +161,8 @@ export class Records {
     const write = { key: keyOf(decision.id), expected: { type: "index", index }, value } as const;
     const { result } = await this.#store.call({ type: "compare-and-set", ...write }, options);
     // Each other write has removed a source from the list, so this ends.
-    const current = result.status === "mismatch" ? decidedIn(result.previous) : undefined;
+    const current =
+      result.status === "mismatch" ? decidedIn(write.key, result.previous) : undefined;
     if (current !== undefined) await this.confirm(current, sources, options);
   }
 
@@ -253,16 +254,34 @@ export function readDecided(
   return readPages(options, async (after: string | undefined, limit, rest) => {
     const range = { start: after ?? prefix, end: `${prefix}~`, limit, reverse: false };
     const { entries, more } = (await store.ask({ type: "range", ...range }, rest)).answer;
-    const page = entries.flatMap((entry) => decidedIn(entry) ?? []);
+    const page = entries.flatMap((entry) => decidedIn(entry.key, entry) ?? []);
     return [page, more ? `${entries.at(-1)?.key}\0` : undefined];
   });
 }
 
-function decidedIn(found: VersionedValue | undefined): Decided | undefined {
+/** Returns `undefined` unless the value is a valid decision for this key. Every application can write any value there. */
+function decidedIn(key: string, found: VersionedValue | undefined): Decided | undefined {
   if (found === undefined) return undefined;
   const value: unknown = fromStored(found.value);
-  const isDecision = isObject(value) && value["state"] === "committed";
-  return isDecision ? { decision: value as Decided["decision"], index: found.index } : undefined;
+  if (!isObject(value)) return undefined;
+  const { state, id, name, sources, pending, decidedAt, isAdopted } = value;
+  if (state !== "committed" || !isName(id) || keyOf(id) !== key) return undefined;
+  if (!isName(name) || !areNames(sources) || !areNames(pending)) return undefined;
+  if (typeof decidedAt !== "number" || Number.isNaN(new Date(decidedAt).getTime()))
+    return undefined;
+  const decision = { state, id, name, sources, pending, decidedAt } as const;
+  return {
+    decision: isAdopted === true ? { ...decision, isAdopted } : decision,
+    index: found.index,
+  };
+}
+
+function isName(value: unknown): value is string {
+  return identifier("a name", value).length === 0;
+}
+
+function areNames(value: unknown): value is readonly string[] {
+  return Array.isArray(value) && value.every(isName);
 }
 
 /** Returns the last digits of a number in base 36. */

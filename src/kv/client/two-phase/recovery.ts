@@ -116,7 +116,10 @@ export class Recovery {
   async #checkDecided(): Promise<void> {
     for (const decided of await this.#records.decided({ signal: this.#scope.signal })) {
       const { id, pending } = decided.decision;
-      if (this.#records.isInDoubt(decided)) await this.#examine(decided);
+      if (this.#records.isInDoubt(decided))
+        await this.#examine(decided).catch((error: unknown) =>
+          this.#fail({ id }, `cannot update the record of ${id}`, error),
+        );
       for (const source of pending.filter((name) => !this.#sources.has(name))) {
         const text = `cannot commit ${id}, because this process has no source ${format(source)}`;
         this.#warn("unknown-source", { source, id }, `${text}: run recover in one that has it`);
