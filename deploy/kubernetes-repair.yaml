@@ -6,7 +6,7 @@ metadata:
 spec:
   containers:
     - name: quorate
-      image: quorate:0.2.0
+      image: quorate:0.3.0
       command: [sleep, infinity]
       volumeMounts: [{ name: data, mountPath: /data }]
   securityContext: { runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000 }

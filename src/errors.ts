@@ -144,6 +144,12 @@ export function isStackOverflow(error: unknown): boolean {
   return error instanceof RangeError && error.message.includes("call stack size");
 }
 
+/** Returns whether an error of a decoder says that the bytes are invalid. Any other error could be different on another member. */
+export function isVerdict(error: unknown): boolean {
+  const code = codeOf(error);
+  return (code === "RAFT_BAD_FRAME" || code === "RAFT_INVALID_COMMAND") && !isStackOverflow(error);
+}
+
 /** Converts the error of a storage to a `RaftError`. `what` says what has failed. */
 export function storageFailure(cause: unknown, what: string): RaftError {
   if (isRaftError(cause)) return cause;

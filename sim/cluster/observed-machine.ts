@@ -1,6 +1,7 @@
 /** Wraps a state machine so that checkers see its inputs and outputs. Its behaviour stays the same. */
 
 import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { wrapped } from "./wrapped-machine.ts";
 
 export interface MachineObserver {
   readonly onApplied: (commands: readonly AppliedCommand[], results: readonly unknown[]) => void;
@@ -18,8 +19,7 @@ export function observed<Result, Query, Answer>(
   let onFlush: ((index: number) => void) | undefined;
   const { durable } = machine;
   return {
-    name: machine.name,
-    formatVersion: machine.formatVersion,
+    ...wrapped(machine),
     durable: durable && {
       open: (storeId) => durable.open(storeId),
       flush(index) {
@@ -30,19 +30,22 @@ export function observed<Result, Query, Answer>(
       unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
       close: () => durable.close(),
     },
-    apply(commands) {
-      const results = machine.apply(commands);
+    apply(commands, maxBytes) {
+      const results = machine.apply(commands, maxBytes);
+      const report = (all: readonly Result[]): void =>
+        observer.onApplied(
+          machine.stopsEarly === true ? commands.slice(0, all.length) : commands,
+          all,
+        );
       if (results instanceof Promise) {
         return results.then((settled) => {
-          if (isList(settled)) observer.onApplied(commands, settled);
+          if (isList(settled)) report(settled);
           return settled;
         });
       }
-      if (isList(results)) observer.onApplied(commands, results);
+      if (isList(results)) report(results);
       return results;
     },
-    query: (...asked) => machine.query(...asked),
-    stamper: machine.stamper?.bind(machine),
     snapshot() {
       observer.onCapture();
       return machine.snapshot();

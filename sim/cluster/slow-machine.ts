@@ -4,6 +4,7 @@ import type { StateMachine } from "../../src/interfaces/state-machine.ts";
 import { isPromise } from "../../src/util/promises.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
+import { wrapped } from "./wrapped-machine.ts";
 
 /**
  * Maximum time for which a snapshot waits for commands: they may stop coming, and a snapshot can have thousands of
@@ -20,26 +21,20 @@ export function slowed<Result, Query, Answer>(
   wait: () => ((run: () => void) => void) | undefined,
 ): StateMachine<Result, Query, Answer> {
   return {
-    apply(commands) {
+    ...wrapped(machine),
+    apply(commands, maxBytes) {
       const later = wait();
-      if (later === undefined) return machine.apply(commands);
+      if (later === undefined) return machine.apply(commands, maxBytes);
       return new Promise((resolve, reject) => {
         later(() => {
           try {
-            resolve(machine.apply(commands));
+            resolve(machine.apply(commands, maxBytes));
           } catch (error) {
             reject(error instanceof Error ? error : new Error(String(error)));
           }
         });
       });
     },
-    query: (...asked) => machine.query(...asked),
-    stamper: machine.stamper?.bind(machine),
-    snapshot: () => machine.snapshot(),
-    restore: (chunks) => machine.restore(chunks),
-    durable: machine.durable,
-    name: machine.name,
-    formatVersion: machine.formatVersion,
   };
 }
 
@@ -60,14 +55,13 @@ export function withSlowSnapshots<Result, Query, Answer>(
     for (const resume of resumed) resume();
   };
   return {
-    apply(commands) {
-      const results = machine.apply(commands);
+    ...wrapped(machine),
+    apply(commands, maxBytes) {
+      const results = machine.apply(commands, maxBytes);
       if (isPromise(results)) void results.then(onApplied, onApplied);
       else onApplied();
       return results;
     },
-    query: (...asked) => machine.query(...asked),
-    stamper: machine.stamper?.bind(machine),
     async *snapshot() {
       let isWaiting = true;
       const end = scheduler.after(MAX_SNAPSHOT_WAIT_US, KIND.apply, actor, () => {
@@ -84,9 +78,5 @@ export function withSlowSnapshots<Result, Query, Answer>(
         end.run = undefined;
       }
     },
-    restore: (chunks) => machine.restore(chunks),
-    durable: machine.durable,
-    name: machine.name,
-    formatVersion: machine.formatVersion,
   };
 }

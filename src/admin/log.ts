@@ -151,7 +151,9 @@ function describeCommand(
   if (session?.type === "close")
     return { type: "close-session", content: { session: session.sessionId } };
   const bytes = session?.payload ?? payload;
-  const command = isStore ? decodeCommand(bytes, FORMAT_VERSION) : undefined;
+  const command = isStore
+    ? (decodeCommand(bytes, FORMAT_VERSION) ?? decodeCommand(bytes, 1))
+    : undefined;
   if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
   const { type, ...fields } = command;
   return { type, content: plain(fields) as DescribedEntry["content"] };

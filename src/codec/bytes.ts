@@ -193,6 +193,15 @@ export class ByteReader {
     return this.#bytes.subarray(start, start + length);
   }
 
+  /** Returns a view of the last `length` bytes that were read. */
+  last(length: number): Uint8Array {
+    return this.#bytes.subarray(this.#at - length, this.#at);
+  }
+
+  skip(length: number): void {
+    this.#take(length);
+  }
+
   text(length: number): string {
     const start = this.#take(length);
     return textIn(this.#bytes, start, start + length);

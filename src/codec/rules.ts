@@ -82,6 +82,7 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
     return NO_PROBLEMS;
   };
   return Object.assign(check, {
+    parts: { fields: rules },
     pack: (value: Record<string, unknown>) =>
       entries.map(({ field, rule }) => pack(rule, value[field])),
     unpack(packed: unknown) {
@@ -142,6 +143,7 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
     );
   };
   return Object.assign(check, {
+    parts: { types: table },
     pack: (value: { type: string }) => rules.get(value.type)?.pack?.(value),
     unpack(packed: unknown) {
       const rule = rules.get(arrayFrom(packed)[0]);
@@ -163,6 +165,7 @@ export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly I
     return NO_PROBLEMS;
   };
   return Object.assign(check, {
+    parts: { item: rule, max },
     pack: (items: unknown[]) => items.map((item) => pack(rule, item)),
     unpack: (packed: unknown) => arrayFrom(packed).map((item) => unpack(rule, item)),
   });
@@ -181,14 +184,15 @@ export function refined<Value>(
   return Object.assign(check, rule);
 }
 
-/** Makes a rule from a function that throws an error for invalid values. */
+/** Makes a rule from a function that throws a `TypeError` for invalid values. Other errors, such as a full stack, say nothing about the value. */
 export function ruleOf<Value>(check: (value: unknown) => Value): Rule<Value> {
   return (_, value) => {
     try {
       check(value);
       return NO_PROBLEMS;
     } catch (error) {
-      return [messageOf(error)];
+      if (!(error instanceof TypeError)) throw error;
+      return [error.message];
     }
   };
 }

@@ -2,15 +2,25 @@
 
 import { isRaftError, rejection } from "../errors.ts";
 import type { RaftErrorCode } from "../errors.ts";
-import { refusalError } from "../kv/client/calls.ts";
+import { refusalError, storeCalls } from "../kv/client/calls.ts";
 import type { StoreCalls } from "../kv/client/calls.ts";
 import type { ClientParts, KvClient } from "../kv/client/client.ts";
 import { uuidOf } from "../kv/client/jobs/attempt.ts";
-import { stored } from "../kv/client/keys.ts";
+import {
+  stored,
+  storedOperation,
+  transactionCommand,
+  transactionFrom,
+  writeFrom,
+} from "../kv/client/keys.ts";
+import type { KvWrite, Transaction } from "../kv/client/keys.ts";
 import { ChangeReader } from "../kv/client/watch.ts";
 import type { Step } from "../kv/client/watch.ts";
 import type { Selection } from "../kv/protocol/changes.ts";
+import { keysAndWritesIn, leasesIn } from "../kv/protocol/commands.ts";
+import type { KvCommand } from "../kv/protocol/commands.ts";
 import type { WorkerId } from "../kv/protocol/jobs.ts";
+import type { KvOperation } from "../kv/protocol/keys.ts";
 import type { AcquireCommand } from "../kv/protocol/locks.ts";
 import type { CallOutcome } from "../kv/protocol/machine-calls.ts";
 import { dataIn } from "../kv/protocol/plain-data.ts";
@@ -50,6 +60,32 @@ export function confirm(client: KvClient, timeoutMs?: number): Promise<unknown> 
 export async function isOwnCluster({ client, calls }: Context, cluster: string): Promise<boolean> {
   if (cluster !== calls.timeline) await confirm(client);
   return cluster === clusterOf(calls.timeline);
+}
+
+/** Executes an operation that can give its key a lease. */
+export async function write(context: Context, operation: KvOperation<unknown>): Promise<KvWrite> {
+  return writeFrom(await callWithOwnLeases(context, storedOperation(operation)), operation);
+}
+
+export async function transact(context: Context, transaction: Transaction) {
+  const command = transactionCommand(transaction, context.ids);
+  return transactionFrom(await callWithOwnLeases(context, command));
+}
+
+/** Sends a command whose keys may only get the leases of the callers. */
+async function callWithOwnLeases<Command extends KvCommand>(
+  { store, calls }: Context,
+  command: Command,
+) {
+  try {
+    return await store.call(command);
+  } catch (error) {
+    if (!isRaftError(error, "RAFT_FORBIDDEN") || error.outcome !== "rejected") throw error;
+    // Members of version 0.2.0 refuse to check such a command. They do check one that ends no jobs.
+    for (const lease of new Set(leasesIn(keysAndWritesIn(command))))
+      await store.call({ type: "finish", lease, request: 1, ends: [] });
+    return await storeCalls(calls).call(command);
+  }
 }
 
 export async function nextEvent(context: Context, selection: Selection, after: Place | undefined) {

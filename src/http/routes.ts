@@ -21,7 +21,7 @@ import { MAX_TRANSACTION_ITEMS } from "../kv/protocol/transactions.ts";
 import type { KvValue } from "../kv/protocol/values.ts";
 import { integer } from "../util/check-options.ts";
 import { acquire, callMachine, claimedJobs, clusterOf, ended } from "./calls.ts";
-import { nextEvent, resultOfJob } from "./calls.ts";
+import { nextEvent, resultOfJob, transact, write } from "./calls.ts";
 import type { Context } from "./calls.ts";
 import { choice, data, date, flag, invalid, lease, list, maybe, object } from "./shapes.ts";
 import { position, text, variants, whole } from "./shapes.ts";
@@ -146,8 +146,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   "keys/put": route("unsafe", "Sets the value of a key.", {
     request: writes.put,
     answer: written,
-    run: ({ key: name, value, ...options }, { client }) =>
-      client.put(name, value, Object.keys(options).length === 0 ? undefined : options),
+    run: (given, context) => write(context, { type: "put", ...given }),
   }),
   "keys/delete": route("unsafe", "Deletes a key.", {
     request: writes.delete,
@@ -167,8 +166,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   "keys/compare-and-set": route("unsafe", "Sets or deletes a key if it has the expected state.", {
     request: writes["compare-and-set"],
     answer: written,
-    run: ({ key: name, expected: state, value, ...options }, { client }) =>
-      client.compareAndSet(name, state, value, options),
+    run: (given, context) => write(context, { type: "compare-and-set", ...given }),
   }),
   transaction: route("unsafe", "Executes operations that take effect together or not at all.", {
     request: {
@@ -185,8 +183,8 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       branch: maybe(choice("then", "else")),
       cause: maybe(result),
     },
-    run: ({ when, then, else: otherwise = [] }, { client }) =>
-      client.transaction({ when, then: then.map(completed), else: otherwise.map(completed) }),
+    run: ({ when, then, else: otherwise = [] }, context) =>
+      transact(context, { when, then: then.map(completed), else: otherwise.map(completed) }),
   }),
   "watch/next": route("read", "Returns the state of some keys, or waits for their next changes.", {
     request: { key: maybe(key), prefix: maybe(text(prefixRule)), after: maybe(position) },

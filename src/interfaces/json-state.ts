@@ -100,7 +100,8 @@ export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
 function commandFrom(payload: Uint8Array): { readonly value: unknown } | undefined {
   try {
     return { value: JSON.parse(Buffer.from(payload).toString()) as unknown };
-  } catch {
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
     return undefined;
   }
 }

@@ -54,4 +54,10 @@ export interface CompletionHandler<Value> {
    * its argument.
    */
   waiting?(requestId: number, index: LogIndex, cancel: (error: RaftError) => void): void;
+  /**
+   * Called before the state machine is asked. An error ends the read instead, because there is no room for its answer.
+   *
+   * @internal
+   */
+  refusal?(): RaftError | undefined;
 }

@@ -42,8 +42,18 @@ export interface StateMachine<
    * So the name must stay the same in all versions of your program.
    */
   readonly name?: string | undefined;
-  /** Applies the commands in order. Returns one result for each command, in the same order. */
-  apply(commands: readonly AppliedCommand[]): readonly Result[] | Promise<readonly Result[]>;
+  /** Applies the commands in order. Returns one result for each command, in the same order. The node passes `maxBytes` only to the store. */
+  apply(
+    commands: readonly AppliedCommand[],
+    maxBytes?: number,
+  ): readonly Result[] | Promise<readonly Result[]>;
+  /**
+   * Whether `apply` takes `maxBytes`. It may then end after any command that brings the memory for its results and changes to this size, and
+   * return fewer results. The node passes the other commands again.
+   *
+   * @internal
+   */
+  readonly stopsEarly?: boolean | undefined;
   /**
    * Answers a query from the current state without changing it. It is never called while `apply` or `restore` is running, but
    * later commands can be applied while it awaits something itself.
@@ -53,7 +63,7 @@ export interface StateMachine<
    *
    * A query that has no answer yet can return a `Wait` of `Topics`. It is repeated when its topic is notified.
    *
-   * An exception rejects only this read. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
+   * An exception rejects only this read, and clients repeat it if the code is `RAFT_OVERLOADED`. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
    * stops, because its other answers could be wrong, too.
    */
   query(
@@ -87,7 +97,8 @@ export interface StateMachine<
   encodeCommand?(command: Command): Uint8Array;
   /**
    * Checks a command before it enters the log, also if a client has sent it. `payload` is what `apply` would receive. If it throws, the
-   * command is rejected with `RAFT_INVALID_COMMAND` and this message. Commands that are in the log already are not checked again.
+   * command is rejected with `RAFT_INVALID_COMMAND` and this message. An error with the code `RAFT_TOO_LARGE` or `RAFT_FORBIDDEN` keeps its
+   * code. Commands that are in the log already are not checked again.
    */
   checkCommand?(payload: Uint8Array): void;
   /**

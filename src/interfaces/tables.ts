@@ -39,6 +39,25 @@ export interface ValueCodec<Value> {
   encode(value: Value): Uint8Array;
   /** Returns a value equal to the one that `encode` got. The value may contain views of `bytes`. */
   decode(bytes: Uint8Array): Value;
+  /**
+   * Returns about how many bytes the value takes up in memory, always the same number for one value. With it, tables on disk know better when to
+   * write their changes. Only needed if small commands can create large values.
+   */
+  sizeOf?(value: Value): number;
+}
+
+/**
+ * The memory of tables on disk.
+ *
+ * @internal
+ */
+export interface TableMemory {
+  /** Total size in bytes of all records that were read from the disk or changed so far. */
+  readonly usedBytes: number;
+  /** Whether the changes in memory are too large. */
+  readonly isFull: boolean;
+  /** Moves the changes to the disk, where they become a part of the next flush. Only `apply` may call it, and must wait for it. */
+  spill(): Promise<void>;
 }
 
 /**
@@ -66,4 +85,6 @@ export interface Tables extends Pick<StateMachine, "snapshot" | "restore" | "dur
    * Throws `RAFT_INVALID_OPTION`.
    */
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value>;
+  /** @internal */
+  readonly memory?: TableMemory | undefined;
 }

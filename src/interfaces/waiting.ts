@@ -49,6 +49,17 @@ export class Wait {
 }
 
 /**
+ * Returns the result of a query that the node must repeat as soon as no `apply` is running.
+ *
+ * @internal
+ */
+export function repeated(): Wait {
+  const wait = new Wait(() => undefined);
+  wait.wake();
+  return wait;
+}
+
+/**
  * Lets the queries of a state machine wait for changes. A topic is any text that names a change.
  *
  * ```ts

@@ -1,7 +1,7 @@
 /**
  * Says which role may send each command of the store. Every role may send every query.
  *
- * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, or release their locks.
+ * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, fill them with keys, or release their locks.
  * The leader cannot check that before the log: the entry that grants the lease may not be applied yet. So it puts the name of the application in
  * front of the command, and the state machine compares it. An operator may use any lease. Its name is compared in the same way, so that the
  * leader can log a release that it has forced with the commands of a holder.
@@ -15,21 +15,21 @@ import {
   decodeCommand,
   encodeCommand,
   FORMAT_VERSION,
+  isFixed,
+  keysAndWritesIn,
+  leasesIn,
   typeIn,
 } from "./protocol/commands.ts";
 import type { CommandType, Forced, KvCommand, KvResult } from "./protocol/commands.ts";
 import { OK } from "./protocol/results.ts";
 
-/** "holder": every role, but an application only for its own leases. */
+/** "holder": every role, but an application only for its own leases. Each command that can name a lease needs at least this. */
 const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "member">> = {
   get: "anyone",
-  put: "anyone",
   pack: "anyone",
   delete: "anyone",
-  "compare-and-set": "anyone",
   append: "anyone",
   increment: "anyone",
-  transaction: "anyone",
   call: "anyone",
   enqueue: "anyone",
   "job-pack": "anyone",
@@ -47,6 +47,9 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   "set-schedule": "anyone",
   "delete-schedule": "anyone",
 
+  put: "holder",
+  "compare-and-set": "holder",
+  transaction: "holder",
   "grant-lease": "holder",
   "renew-lease": "holder",
   "end-lease": "holder",
@@ -100,7 +103,7 @@ export const storeRights: CommandRights = {
     if (role === "operator")
       return NAMING_OPERATORS.has(typeIn(payload)) ? attributed(payload, name, true) : payload;
     const command = withoutName(payload);
-    return senders.get(typeIn(command)) === "holder" ? attributed(command, name) : payload;
+    return isOfHolder(command) ? attributed(command, name) : payload;
   },
   forcedIn(result) {
     const { forcedLease } = result as Partial<Forced>;
@@ -114,7 +117,15 @@ export const storeRights: CommandRights = {
 /** Encodes a command so that it can only use the leases of an application, whatever role the client has. */
 export function encodeAsApplication(command: KvCommand): Uint8Array {
   const payload = encodeCommand(command);
-  return SENDERS[command.type] === "holder" ? attributed(payload, HTTP_APPLICATION) : payload;
+  const isForKeys = ["put", "compare-and-set", "transaction"].includes(command.type);
+  // Members of version 0.2.0 refuse a name in front of these, so they only get one if necessary.
+  const isNamed = isForKeys ? leasesIn(keysAndWritesIn(command)).length > 0 : isOfHolder(payload);
+  return isNamed ? attributed(payload, HTTP_APPLICATION) : payload;
+}
+
+/** A plain put names no lease. */
+function isOfHolder(payload: Uint8Array): boolean {
+  return !isFixed(payload) && senders.get(typeIn(payload)) === "holder";
 }
 
 /** Removes the name that `encodeAsApplication` puts in front of a command. Any other name stays, so that only a member may send it. */
@@ -122,5 +133,5 @@ function withoutName(payload: Uint8Array): Uint8Array {
   if (payload[0] !== FOR_HTTP[0] || FOR_HTTP.some((byte, at) => payload[at] !== byte))
     return payload;
   const command = payload.subarray(FOR_HTTP.length);
-  return senders.get(typeIn(command)) === "holder" ? command : payload;
+  return isOfHolder(command) ? command : payload;
 }

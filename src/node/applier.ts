@@ -12,6 +12,9 @@ import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 
+/** A task ends early if it needs this many times the maximum size of its entries: small commands can have large results. */
+const GROWTH = 16;
+
 /** Result of a task. */
 export type ApplyResult<Result> =
   | { readonly type: "restored"; readonly index: LogIndex; readonly time: number }
@@ -96,17 +99,23 @@ export class Applier<Result> {
   #apply(entries: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if ((entries[0]?.index ?? Infinity) <= this.#index) return this.#skip(entries);
     const commands = entries.filter(isCommand);
+    const { machine, maxBytes } = this.#options;
     const finish = (results: readonly Result[]): ApplyResult<Result> => {
-      if (!Array.isArray(results) || results.length !== commands.length) {
+      const last = machine.stopsEarly === true ? commands[results.length - 1] : undefined;
+      if (!Array.isArray(results) || (results.length !== commands.length && last === undefined)) {
         const got = Array.isArray(results) ? `${results.length} results` : `a ${typeof results}`;
         throw applyFailed(new Error(`apply returned ${got} for ${commands.length} commands`));
       }
-      this.#index = entries.at(-1)?.index ?? this.#index;
-      return { type: "applied", index: this.#index, entries, results };
+      const isWhole = results.length === commands.length;
+      const applied = isWhole ? entries : entries.slice(0, entries.indexOf(last as Entry) + 1);
+      this.#index = applied.at(-1)?.index ?? this.#index;
+      return { type: "applied", index: this.#index, entries: applied, results };
     };
     let results: readonly Result[] | Promise<readonly Result[]>;
     try {
-      results = commands.length === 0 ? [] : this.#options.machine.apply(commands);
+      if (commands.length === 0) results = [];
+      else if (machine.stopsEarly === true) results = machine.apply(commands, GROWTH * maxBytes);
+      else results = machine.apply(commands);
     } catch (cause) {
       throw applyFailed(cause);
     }

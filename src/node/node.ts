@@ -4,7 +4,7 @@ import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
 import type { RaftState } from "../core/state.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
-import { messageOf, RaftError, rejection } from "../errors.ts";
+import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, throwIfInvalid } from "../util/check-options.ts";
 import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
@@ -65,6 +65,9 @@ export interface NodeOptions<
   /** Handles client connections. Without it they are rejected. */
   readonly onClient?: ClientService<Result, Query, Answer> | undefined;
 }
+
+/** The codes that `StateMachine.checkCommand` can choose. */
+const CODES_OF_CHECKS = ["RAFT_TOO_LARGE", "RAFT_FORBIDDEN"] as const;
 
 /** Replaces a transport that has failed to start. That one stays open, because another node may be using it. */
 const UNUSED_TRANSPORT: Pick<Transport, "close"> = { close: () => Promise.resolve() };
@@ -396,7 +399,8 @@ export class RaftNode<
         stateMachine.checkCommand?.(payload);
       }
     } catch (cause) {
-      handler.failed(requestId, rejection("RAFT_INVALID_COMMAND", messageOf(cause), { cause }));
+      const code = CODES_OF_CHECKS.find((each) => each === codeOf(cause)) ?? "RAFT_INVALID_COMMAND";
+      handler.failed(requestId, rejection(code, messageOf(cause), { cause }));
       return -1;
     }
     return this.#driver.submit(payload, handler, requestId);

@@ -12,7 +12,7 @@ import { isRaftError, messageOf, rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AgreedTime, StateMachine } from "../interfaces/state-machine.ts";
-import { Wait } from "../interfaces/waiting.ts";
+import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
@@ -179,6 +179,8 @@ export class Reads<Query, Answer> {
   /** Asks the state machine, or calls the function with which it has woken the query. */
   #ask(read: Read<Query, Answer>, index: LogIndex, answer?: () => unknown): void {
     const { query } = read;
+    const refusal = read.handler.refusal?.();
+    if (refusal !== undefined) return this.#fail([read], refusal);
     const agreedTime = read.isLocal === true ? undefined : this.#hooks.agreedTime;
     let result: unknown;
     try {
@@ -224,6 +226,8 @@ export class Reads<Query, Answer> {
   }
 
   #onQueryFailed(read: Read<Query, Answer>, cause: unknown): void {
+    if (isRaftError(cause, "RAFT_OVERLOADED"))
+      return this.#fail([read], rejection(cause.code, cause.message));
     if (!isRaftError(cause, "RAFT_CORRUPT")) return this.#fail([read], queryError(cause));
     // Not `RAFT_QUERY_FAILED`, so that clients ask another member.
     const error = applyError("the state of this member is damaged", cause);
@@ -236,9 +240,7 @@ export class Reads<Query, Answer> {
 function withoutWaiting(result: unknown): unknown {
   if (!(result instanceof Wait)) return result;
   result.cancel();
-  const woken = new Wait(() => undefined);
-  woken.wake();
-  return woken;
+  return repeated();
 }
 
 function queryError(cause: unknown): RaftError {

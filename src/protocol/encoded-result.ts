@@ -4,6 +4,7 @@
  */
 
 import { decode, detached, encode, malformed } from "../codec/msgpack.ts";
+import { isStackOverflow } from "../errors.ts";
 import { isObject } from "../util/check-options.ts";
 import { MAX_CLIENT_FRAME_BYTES } from "./responses.ts";
 
@@ -16,13 +17,21 @@ export type EncodedResult = Uint8Array | string;
 /** Maximum size of an encoded value in bytes. Leaves enough room for the rest of the frame. */
 const MAX_RESULT_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 
+/** Maximum number of arrays and objects around a part of a value. */
+const MAX_DEPTH = 500;
+
+const NOT_PLAIN = "it is not plain data";
+
 export function encodeResult(value: unknown): EncodedResult {
   let bytes: Uint8Array;
   try {
     bytes = encode(value);
-  } catch {
-    return "it is not plain data";
+  } catch (error) {
+    // Sessions keep this result, so it must not depend on the size of the stack.
+    if (isStackOverflow(error) && !isTooDeep(value)) throw error;
+    return NOT_PLAIN;
   }
+  if (bytes.length > MAX_DEPTH && isTooDeep(value)) return NOT_PLAIN;
   // The copy is necessary: a view would keep a larger buffer in memory.
   if (bytes.length <= MAX_RESULT_BYTES) return new Uint8Array(bytes);
   return `it has ${bytes.length} bytes; the maximum is ${MAX_RESULT_BYTES}`;
@@ -45,4 +54,20 @@ export function decodeResult(
   if (!(encoded instanceof Uint8Array)) return { value: detached(encoded) };
   // Decoded bytes are views. Without the copy, they would keep the whole frame in memory.
   return { value: decode(new Uint8Array(encoded)) };
+}
+
+/** Also true for a value that contains itself. */
+function isTooDeep(value: unknown): boolean {
+  const open: Iterator<unknown>[] = [[value].values()];
+  for (let parts = open.at(-1); parts !== undefined; parts = open.at(-1)) {
+    const { done, value: part } = parts.next() as IteratorResult<unknown, undefined>;
+    if (done === true) open.pop();
+    else if (!isObject(part) || ArrayBuffer.isView(part)) continue;
+    else if (open.length > MAX_DEPTH) return true;
+    else
+      open.push(
+        part instanceof Map || part instanceof Set ? part.values() : Object.values(part).values(),
+      );
+  }
+  return false;
 }

@@ -13,6 +13,7 @@
  */
 
 import { decode, encode } from "../codec/msgpack.ts";
+import { isHarmless } from "../codec/msgpack-reader.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { sessionCommandBytes, writeSessionCommand } from "./sessions.ts";
 import type { SessionCommand } from "./sessions.ts";
@@ -53,7 +54,9 @@ export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
 
 /** A received request. The command is still encoded. No other unanswered request of the connection has the same id. */
 export type ClientRequest = { readonly id: number } & (
-  | RequestOf<Uint8Array, unknown>
+  | Exclude<RequestOf<Uint8Array, unknown>, { readonly type: ReadType }>
+  /** `bytes` is the size of the encoded query. */
+  | { readonly type: ReadType; readonly query: unknown; readonly bytes?: number }
   /** A request of a newer client. */
   | { readonly type: "unknown"; readonly kind: number }
 );
@@ -118,10 +121,18 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
   if (count === 0 || count > MAX_ITEMS_PER_FRAME)
     throw badFrame(`announces ${count} requests; 1 to ${MAX_ITEMS_PER_FRAME} are allowed`);
   const requests: ClientRequest[] = [];
-  while (requests.length < count) {
+  for (let queryBytes = 0; requests.length < count;) {
     const kind = reader.byte();
     const id = reader.integer();
-    requests.push(requestFrom(kind, id, reader.bytes(reader.uint32())));
+    const body = reader.bytes(reader.uint32());
+    // Decoded queries can be fifty times as large.
+    if (
+      kind !== KINDS.propose &&
+      KNOWN_KINDS.has(kind) &&
+      (queryBytes += body.length) > TARGET_FRAME_BYTES
+    )
+      throw badFrame(`contains queries of more than ${TARGET_FRAME_BYTES} bytes`);
+    requests.push(requestFrom(kind, id, body));
   }
   if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
   return requests;
@@ -197,9 +208,10 @@ export function bodyBytes(body: RequestBody): number {
 
 function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest {
   if (kind === KINDS.propose && body.length > 0) return { type: "propose", id, command: body };
-  if (kind === KINDS.read) return { type: "read", id, query: queryIn(body) };
-  if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body) };
-  if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body) };
+  const bytes = body.length;
+  if (kind === KINDS.read) return { type: "read", id, query: queryIn(body), bytes };
+  if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body), bytes };
+  if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body), bytes };
   if (kind === KINDS.members) return membersOrUnknown(id, queryIn(body));
   if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };
   if (kind === KINDS.ping && body.length === 0) return { type: "ping", id };
@@ -224,5 +236,6 @@ function membersOrUnknown(id: number, query: unknown): ClientRequest {
 function queryIn(body: Uint8Array): unknown {
   if (body.length > MAX_QUERY_BYTES)
     throw badFrame(`contains a query of ${body.length} bytes; the maximum is ${MAX_QUERY_BYTES}`);
+  if (body.length > 256 && !isHarmless(body, Infinity)) throw badFrame("contains an invalid query");
   return decode(body);
 }

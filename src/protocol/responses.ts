@@ -164,10 +164,11 @@ export function roughSizeOf(value: unknown): number {
   if (typeof value === "number") return 8;
   if (typeof value === "string" || value instanceof Uint8Array) return value.length;
   if (typeof value !== "object" || value === null) return 1;
-  const parts: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
   let size = 1;
-  // This runs for the result of each command, and an iterator is slower in a recursive function.
-  for (let at = 0; at < parts.length; at += 1) size += roughSizeOf(parts[at]);
+  // This runs for each result and each record, and iterators are slower in a recursive function.
+  if (Array.isArray(value))
+    for (let at = 0; at < value.length; at += 1) size += roughSizeOf(value[at]);
+  else for (const name in value) size += roughSizeOf((value as Record<string, unknown>)[name]);
   return size;
 }
 

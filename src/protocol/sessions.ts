@@ -15,6 +15,7 @@ import type { LogIndex } from "../core/types.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { malformed, naturalFrom } from "../codec/msgpack.ts";
 import { checked, variants } from "../codec/rules.ts";
+import { isVerdict } from "../errors.ts";
 import { integer, oneOf } from "../util/check-options.ts";
 
 /**
@@ -95,8 +96,9 @@ export function writeSessionCommand(writer: ByteWriter, command: SessionCommand)
 export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | undefined {
   try {
     return readSessionCommand(new ByteReader(bytes));
-  } catch {
-    return undefined;
+  } catch (error) {
+    if (isVerdict(error)) return undefined;
+    throw error;
   }
 }
 

@@ -1,13 +1,11 @@
 /**
  * Serves one client connection on a node. Requests are passed to the node as soon as they arrive. The connection itself
- * is the handler for all results, so that a command needs neither a promise nor a closure. The responses of a turn are
- * sent together at its end. To wait any longer would delay each response by another round of the event loop.
+ * is the handler for all results, so that a command needs neither a promise nor a closure.
  *
- * Two limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has
- * too many unanswered requests, or if too many bytes are waiting because the client does not read its responses.
- * Results that arrive in the meantime can be much larger than the second limit, so they are only encoded when the
- * client has read earlier ones. The connection is closed only if the client goes on sending requests until very many
- * refusals are waiting.
+ * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has
+ * too many unanswered requests, if the client does not read its responses, or if the unanswered queries of all clients
+ * are too large. The same error takes the place of a response for which there is no room (`outbox.ts`). The connection
+ * is closed if the client goes on sending requests until very many refusals are waiting.
  *
  * Requests that wait for a change do not count as unanswered, and have a limit of their own.
  */
@@ -28,9 +26,12 @@ import { Guard } from "./guard.ts";
 import type { CommandRights } from "./guard.ts";
 import { packMembers, packStatus } from "../protocol/status.ts";
 import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
-import { badFrame, encodeResponses, MAX_WAITING } from "../protocol/responses.ts";
-import type { ClientResponse, ClusterInfo, NodeItem } from "../protocol/responses.ts";
+import { badFrame, MAX_WAITING, roughSizeOf } from "../protocol/responses.ts";
+import type { ClientResponse, ClusterInfo } from "../protocol/responses.ts";
 import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
+import type { SessionResult } from "../protocol/sessions.ts";
+import { Outbox } from "./outbox.ts";
+import type { Unread } from "./outbox.ts";
 import type { Timeline } from "./timeline.ts";
 import { version } from "../util/version.ts";
 import { TrafficMeter } from "./traffic-meter.ts";
@@ -114,6 +115,8 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly writesIn?: ((command: Uint8Array) => number) | undefined;
   readonly rewriter?: Rewriter | undefined;
   readonly rights?: CommandRights | undefined;
+  /** Returns the error for the client if this result of the state machine says that the command was rejected. */
+  readonly errorIn?: ((result: unknown) => RaftError | undefined) | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
   /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
@@ -129,6 +132,7 @@ const rules: Rules<keyof ClientServerOptions<unknown>> = {
   writesIn: anyFunction,
   rewriter: hasMethods("wants", "add"),
   rights: hasMethods("privilegeOf", "attributed", "forcedIn", "missingIn"),
+  errorIn: anyFunction,
   maxOutstanding: integer(1),
   timeline: hasMethods("marksAfter"),
 };
@@ -139,21 +143,17 @@ const CONSISTENCY = {
   "local-read": "local",
 } as const satisfies Record<ReadType, string>;
 
-/** Number of unsent bytes above which responses are held back and new requests are refused. */
-const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
-
 /**
  * The connection is closed when more than this many times `maxOutstanding` responses are held back. A client that is
  * merely slow does not get there: this one keeps sending without reading any responses.
  */
 const CLOSE_FACTOR = 8;
 
-/**
- * A client learns that requests wait with the next response, after this time, or as soon as there are this many. A wait that ends
- * sooner costs no additional frame.
- */
-const REPORT_WAITING_AFTER_MS = 10;
-const REPORT_WAITING_AT = 32;
+/** Maximum size in bytes of the unanswered queries of all clients together, without the first `SMALL_BYTES` of each. */
+const MAX_QUERY_BYTES_OF_ALL = 4 * 2 ** 20;
+
+/** A query or a response of this size is only limited by its number. */
+const SMALL_BYTES = 256;
 
 /**
  * Maximum number of waiting requests of all clients together. Beyond it, each client may still have a few, so that greedy clients
@@ -167,6 +167,11 @@ const PONG_LIFE_MS = 50;
 
 const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
 
+const UNREAD = "clients have not read earlier responses of this member yet";
+const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
+/** The client sends the command again. Its session may still have the result then. */
+const NO_ROOM_FOR_RESULT = new RaftError("RAFT_OVERLOADED", UNREAD, { outcome: "unknown" });
+
 /** State that all client connections of a host share. */
 interface SharedState {
   /** The open connections. They share one listener, because an emitter warns if it has many. */
@@ -174,8 +179,11 @@ interface SharedState {
   readonly writes: TrafficMeter;
   readonly reads: TrafficMeter;
   readonly patient: PatientCommands;
+  readonly unread: Unread;
   /** Number of requests that wait for a change. */
   waiting: number;
+  /** See `MAX_QUERY_BYTES_OF_ALL`. */
+  queryBytes: number;
   /** When the node has last shown for a ping that it takes part in the cluster. */
   pongAt: number;
 }
@@ -202,15 +210,16 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #reads: CompletionHandler<Answer> = {
     completed: (id, index, answer) => {
       if (!this.#waiting.has(id)) this.#shared.reads.onAnswer();
-      this.#answer(this.#done(id, index, answer, this.#options.answerToPlain));
+      this.#complete(id, index, answer, "answer");
     },
+    refusal: () => (this.#outbox.isFull ? NO_ROOM_FOR_ANSWER : undefined),
     failed: (id, error) => {
       if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
       this.#fail(id, error);
     },
     waiting: (id, index, cancel) => {
       // The client takes the report that a query waits as proof of how far the log has got.
-      this.#index = Math.max(this.#index, index);
+      this.#outbox.onIndex(index);
       this.#shared.reads.onFailure();
       this.#onWaiting(id, cancel);
     },
@@ -226,6 +235,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #shared: SharedState;
   readonly #backup: BackupSender;
   readonly #guard: Guard;
+  readonly #outbox: Outbox;
   readonly #reader: Reader = { hasGone: false, onGone: new Set() };
   /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
   #lastId = -1;
@@ -235,22 +245,10 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   readonly #waiting = new Map<number, (error: RaftError) => void>();
   /** The number of writes in each unanswered command that has more than one. */
   readonly #packs = new Map<number, number>();
-  /** The requests of which the client does not know yet that they wait, and the timer for telling it. */
-  #unreported: number[] = [];
-  #reportTimer: Timer | undefined;
+  /** The part of each large query in `SharedState.queryBytes`, until it is answered. */
+  readonly #largeQueries = new Map<number, number>();
   /** The highest number of requests that have waited at once. So many responses can come at once. */
   #maxWaited = 0;
-  /** Responses that no frame contains yet. */
-  #responses: NodeItem[] = [];
-  /** Highest log index of a result or an answer. */
-  #index: LogIndex = 0;
-  /** The log index that the client was told last. It has received all marks up to there. */
-  #reportedIndex = -1;
-  /** Unsent frames of earlier responses. */
-  #frames: Iterator<Uint8Array> = encodeResponses([]);
-  /** Whether the client must read what was sent before it receives more. */
-  #isBehind = false;
-  #flushing = false;
   #closed = false;
 
   constructor(
@@ -267,6 +265,12 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#shared.connections.add(this);
     this.#backup = new BackupSender(() => host.capture(), options.clock);
     this.#guard = new Guard(connection, host.logger, options.rights);
+    this.#outbox = new Outbox(connection, {
+      clock: options.clock,
+      timeline: options.timeline,
+      unread: this.#shared.unread,
+      isWaiting: (id) => this.#waiting.has(id),
+    });
     this.sendCluster();
   }
 
@@ -290,26 +294,27 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   /** Discards all responses, also later ones. For the client, the outcome of its unanswered commands is unknown. */
   onClose(): void {
     this.#closed = true;
+    this.#outbox.close();
     this.#shared.connections.delete(this);
     for (const cancel of this.#waiting.values()) cancel(CANCELLED);
     this.#reader.hasGone = true;
     for (const end of this.#reader.onGone) end();
     this.#backup.end();
-    this.#reportTimer?.cancel();
-    this.#responses = [];
-    this.#frames = encodeResponses([]);
   }
 
   onDrained(): void {
-    if (this.#isBehind) this.#flush();
+    this.#outbox.onDrained();
   }
 
   completed(requestId: number, index: LogIndex, result: Result): void {
     this.#shared.writes.onAnswer(this.#takeWrites(requestId));
-    const refusal = this.#guard.checkResult(result);
-    if (refusal !== undefined) return this.#fail(requestId, refusal);
-    const value = this.#guard.logged(result);
-    this.#answer(this.#done(requestId, index, value, this.#options.toPlain));
+    const { errorIn } = this.#options;
+    const outcome = result as SessionResult<unknown>;
+    const error = errorIn && outcome.type === "applied" ? errorIn(outcome.result) : undefined;
+    const refusal = error ?? this.#guard.checkResult(result);
+    if (refusal === undefined)
+      this.#complete(requestId, index, this.#guard.logged(result), "result");
+    else this.#fail(requestId, refusal);
   }
 
   failed(requestId: number, error: RaftError): void {
@@ -332,46 +337,44 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     if (this.#waiting.size > max)
       return cancel(rejection("RAFT_OVERLOADED", "too many queries are waiting on this member"));
     this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
-    this.#unreported.push(id);
-    if (this.#unreported.length >= REPORT_WAITING_AT) return this.#flushSoon();
-    this.#reportTimer ??= this.#options.clock.setTimer(REPORT_WAITING_AFTER_MS, () => {
-      this.#reportTimer = undefined;
-      this.#flushSoon();
-    });
+    this.#outbox.addWaiting(id);
   }
 
   #fail(id: number, error: RaftError): void {
     this.#answer({ type: "failed", id, error });
   }
 
-  /** Responds to a request that the node has accepted. */
-  #answer(response: ClientResponse): void {
-    if (this.#waiting.size > 0 && this.#waiting.delete(response.id)) this.#shared.waiting -= 1;
+  /** Responds to a request that the node has accepted. `bytes` is the rough size of the value in the response. */
+  #answer(response: ClientResponse, bytes?: number): void {
+    const { id } = response;
+    if (this.#waiting.size > 0 && this.#waiting.delete(id)) this.#shared.waiting -= 1;
     else this.#outstanding -= 1;
-    this.#respond(response);
+    if (this.#largeQueries.size > 0) {
+      this.#shared.queryBytes -= this.#largeQueries.get(id) ?? 0;
+      this.#largeQueries.delete(id);
+    }
+    this.#respond(response, bytes);
   }
 
   /**
-   * Creates the response for a result or an answer. Serialization errors are caught here. If one reached the node, it would stop,
-   * and the client's retry would stop the next node.
+   * Responds with a result or an answer. Serialization errors are caught here. If one reached the node, it would stop, and the client's retry
+   * would stop the next node.
    */
-  #done<Value>(
-    id: number,
-    index: LogIndex,
-    value: Value,
-    toPlain: (value: Value) => unknown,
-  ): ClientResponse {
-    if (index > this.#index) this.#index = index;
+  #complete(id: number, index: LogIndex, given: Result | Answer, kind: "result" | "answer"): void {
+    const { toPlain, answerToPlain } = this.#options;
+    let value: unknown;
+    let bytes: number;
+    this.#outbox.onIndex(index);
     try {
-      return { type: "done", id, index, value: toPlain(value) };
+      value = kind === "result" ? toPlain(given as Result) : answerToPlain(given as Answer);
+      bytes = roughSizeOf(value);
     } catch (cause) {
       const text = `the result cannot be serialized: ${messageOf(cause)}`;
-      return {
-        type: "failed",
-        id,
-        error: new RaftError("RAFT_INTERNAL", text, { outcome: "unknown", cause }),
-      };
+      return this.#fail(id, new RaftError("RAFT_INTERNAL", text, { outcome: "unknown", cause }));
     }
+    if (bytes <= SMALL_BYTES || this.#outbox.hasRoomFor(bytes, kind))
+      this.#answer({ type: "done", id, index, value }, bytes);
+    else this.#fail(id, kind === "result" ? NO_ROOM_FOR_RESULT : NO_ROOM_FOR_ANSWER);
   }
 
   #accept(request: ClientRequest): void {
@@ -389,7 +392,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
       case "read":
       case "lease-read":
       case "local-read":
-        this.#read(request.id, request.query, request.type);
+        this.#read(request);
         return;
       case "status": {
         const status = {
@@ -471,14 +474,26 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     );
   }
 
-  #read(id: number, value: unknown, type: ReadType): void {
+  #read({ id, type, query: value, bytes = 0 }: ClientRequest & { readonly type: ReadType }): void {
+    const isLarge = bytes > SMALL_BYTES;
     let query: Query;
     try {
+      // Greedy clients cannot keep the others from asking.
+      if (
+        isLarge &&
+        this.#shared.queryBytes > MAX_QUERY_BYTES_OF_ALL &&
+        this.#largeQueries.size > 0
+      )
+        throw rejection("RAFT_OVERLOADED", "too many large queries are waiting on this member");
       query = this.#options.parseQuery(value, this.#reader);
     } catch (error) {
       if (!isRaftError(error)) throw error;
       this.#respond({ type: "failed", id, error });
       return;
+    }
+    if (isLarge) {
+      this.#largeQueries.set(id, bytes - SMALL_BYTES);
+      this.#shared.queryBytes += bytes - SMALL_BYTES;
     }
     this.#outstanding += 1;
     this.#shared.reads.onRequest();
@@ -500,72 +515,16 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         `this connection has ${this.#outstanding} unanswered requests`,
       );
     }
-    if (this.#isBehind || this.#connection.bufferedBytes > MAX_BUFFERED_BYTES) {
+    if (this.#outbox.isBehind) {
       return rejection("RAFT_OVERLOADED", "the client is not reading its responses");
     }
     return undefined;
   }
 
-  #respond(response: ClientResponse | ClusterInfo): void {
-    if (this.#closed) return;
-    this.#responses.push(response);
-    if (!this.#isBehind) return this.#flushSoon();
-    if (this.#responses.length > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited)
-      this.#connection.close();
-  }
-
-  #flushSoon(): void {
-    if (this.#flushing || this.#isBehind) return;
-    this.#flushing = true;
-    this.#options.clock.soon(() => this.#flush());
-  }
-
-  #flush(): void {
-    this.#flushing = false;
-    this.#isBehind = false;
-    try {
-      this.#sendFrames();
-    } catch {
-      // The value that `toPlain` has returned cannot be encoded.
-      this.#connection.close();
-    }
-  }
-
-  #sendFrames(): void {
-    for (let frame = this.#nextFrame(); frame !== undefined; frame = this.#nextFrame()) {
-      this.#connection.send(frame);
-      if (this.#connection.bufferedBytes <= MAX_BUFFERED_BYTES) continue;
-      this.#isBehind = true;
-      return;
-    }
-  }
-
-  #nextFrame(): Uint8Array | undefined {
-    const next = this.#frames.next();
-    if (next.done !== true) return next.value;
-    if (this.#unreported.length > 0) this.#reportWaiting();
-    if (this.#responses.length === 0) return undefined;
-    this.#reportTimeline();
-    this.#frames = encodeResponses(this.#responses);
-    this.#responses = [];
-    return this.#nextFrame();
-  }
-
-  #reportWaiting(): void {
-    const ids = this.#unreported.filter((id) => this.#waiting.has(id));
-    this.#unreported = [];
-    if (ids.length > 0) this.#responses.push({ type: "waiting", ids });
-  }
-
-  /** Puts the progress of the log before the responses. An asynchronous query can show more than its index says. */
-  #reportTimeline(): void {
-    const { timeline } = this.#options;
-    if (timeline === undefined) return;
-    const index = Math.max(this.#index, timeline.index);
-    if (index <= this.#reportedIndex) return;
-    const marks = timeline.marksAfter(this.#reportedIndex);
-    this.#responses.unshift({ type: "timeline", index, marks });
-    this.#reportedIndex = index;
+  #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
+    this.#outbox.add(response, bytes);
+    const isDeaf = this.#outbox.heldBack > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited;
+    if (isDeaf && !this.#closed) this.#connection.close();
   }
 }
 
@@ -579,7 +538,9 @@ function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): Sha
     writes,
     reads,
     patient: new PatientCommands(clock),
+    unread: { bytes: 0, large: new Set<Outbox>() },
     waiting: 0,
+    queryBytes: 0,
     pongAt: -Infinity,
   };
   sharedStates.set(host, state);

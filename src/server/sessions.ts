@@ -91,11 +91,22 @@ export interface SessionOptions<Result> {
   /** Returns whether a result says that the command had no effect, and may be sent again with the same number. By default, none does. */
   readonly isProvisional?: ((result: Result) => boolean) | undefined;
   /**
+   * Replaces `apply` of a state machine that can end a batch early (see `StateMachine.stopsEarly`). It gets the commands one by one, because
+   * each changes its session as soon as it is taken.
+   */
+  readonly applyEach?: ApplyEach<Result> | undefined;
+  /**
    * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
    * on disk.
    */
   readonly tables?: Tables | undefined;
 }
+
+/** Applies the commands that `next` returns, until there are no more or they need `maxBytes`. Returns their results. */
+type ApplyEach<Result> = (
+  next: () => AppliedCommand | undefined,
+  maxBytes?: number,
+) => readonly Result[] | Promise<readonly Result[]>;
 
 const defaults = {
   sessionTimeoutMs: 3_600_000,
@@ -103,7 +114,7 @@ const defaults = {
   maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
 };
 
-/** The rules of all options except `keep`, `isProvisional` and `tables`. */
+/** The rules of all options except the functions and `tables`. */
 export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResultsPerSession"> = {
   sessionTimeoutMs: integer(1),
   // Far below the maximum size of a `Map`. Exceeding that size would throw an exception on every member.
@@ -154,6 +165,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly durable: DurableState | undefined;
   readonly formatVersion: number | undefined;
   readonly stamper: StateMachine["stamper"];
+  readonly stopsEarly: boolean;
+  readonly #applyEach: ApplyEach<Result> | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
   readonly #limits: typeof defaults;
   readonly #keep: (result: Result) => Result;
@@ -176,6 +189,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
       ...sessionRules,
       keep: anyFunction,
       isProvisional: anyFunction,
+      applyEach: anyFunction,
       tables: hasMethods("table", "snapshot", "restore"),
     });
     if (machine.durable !== undefined && options.tables === undefined)
@@ -188,6 +202,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#limits = withDefaults(options, defaults);
     this.#keep = options.keep ?? ((result) => result);
     this.#isProvisional = options.isProvisional ?? (() => false);
+    this.#applyEach = options.applyEach;
+    this.stopsEarly = options.applyEach !== undefined;
     this.#isShared = options.tables !== undefined;
     this.#tables = options.tables ?? memoryTables();
     this.#saved = savedSessionsIn(this.#tables);
@@ -212,12 +228,15 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     };
   }
 
-  apply(commands: readonly AppliedCommand[]): Results<Result> | Promise<Results<Result>> {
-    this.#timeline.onCommands(commands, this.#marks);
+  apply(
+    commands: readonly AppliedCommand[],
+    maxBytes?: number,
+  ): Results<Result> | Promise<Results<Result>> {
     const answers: LoggedResult<Result>[] = [];
+    const mayStop = this.stopsEarly && maxBytes !== undefined;
     const applyRest = (): Results<Result> | Promise<Results<Result>> => {
-      while (answers.length < commands.length) {
-        const running = this.#applyBatch(commands, answers);
+      while (answers.length < (mayStop ? Math.min(1, commands.length) : commands.length)) {
+        const running = this.#applyBatch(commands, answers, maxBytes);
         if (running !== undefined) return running.then(applyRest);
       }
       return answers;
@@ -225,22 +244,33 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return applyRest();
   }
 
-  /**
-   * Passes the new commands after those with `answers` to the state machine as a single batch, and adds the answers. The batch ends before a
-   * copy of one of its commands, because the result of that command decides whether the copy is executed.
-   */
+  /** Passes the new commands after those with `answers` to the state machine as a single batch, and adds the answers. */
   #applyBatch(
     commands: readonly AppliedCommand[],
     answers: LoggedResult<Result>[],
+    maxBytes: number | undefined,
   ): Promise<void> | undefined {
     const fresh: AppliedCommand[] = [];
     const admitted: Admitted<Result>[] = [];
-    for (let at = answers.length; at < commands.length; at += 1) {
-      const outcome = this.#admit(commands[at] as AppliedCommand, fresh);
-      if (outcome === undefined) break;
-      admitted.push(outcome);
+    let at = answers.length;
+    // The batch ends before a copy of one of its commands, because the result of that command decides whether the copy is executed.
+    const next = (): AppliedCommand | undefined => {
+      for (const { length } = fresh; at < commands.length; at += 1) {
+        const outcome = this.#admit(commands[at] as AppliedCommand, fresh);
+        if (outcome === undefined) return undefined;
+        admitted.push(outcome);
+        this.#timeline.onCommand(commands[at] as AppliedCommand, this.#marks);
+        if (fresh.length === length) continue;
+        at += 1;
+        return fresh.at(-1);
+      }
+      return undefined;
+    };
+    let results = this.#applyEach?.(next, maxBytes);
+    if (results === undefined) {
+      while (next() !== undefined);
+      results = fresh.length === 0 ? [] : this.#machine.apply(fresh);
     }
-    const results = fresh.length === 0 ? [] : this.#machine.apply(fresh);
     if (isPromise(results))
       return Promise.resolve(results).then((all) => this.#answer(admitted, fresh, all, answers));
     this.#answer(admitted, fresh, results, answers);
@@ -342,8 +372,10 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
 
   /** Decides what happens to a command. Adds it to `fresh` if the state machine must execute it. Returns `undefined` for a copy of a command in `fresh`. */
   #admit(command: AppliedCommand, fresh: AppliedCommand[]): Admitted<Result> | undefined {
-    this.#table.removeIdleSince(command.time - this.#limits.sessionTimeoutMs);
     const decoded = decodeSessionCommand(command.payload);
+    // Such a copy must change nothing yet, because the state can be saved before the next batch.
+    if (decoded?.type === "command" && this.#isCopy(decoded, fresh)) return undefined;
+    this.#table.removeIdleSince(command.time - this.#limits.sessionTimeoutMs);
     if (decoded === undefined) return INVALID;
     switch (decoded.type) {
       case "plain":
@@ -369,11 +401,16 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return session?.key === sessionKey ? session : undefined;
   }
 
+  #isCopy(decoded: NumberedCommand, fresh: readonly AppliedCommand[]): boolean {
+    const first = this.#find(decoded)?.results.get(decoded.sequence);
+    return first !== undefined && first.index >= (fresh[0]?.index ?? Infinity);
+  }
+
   #admitOnce(
     decoded: NumberedCommand,
     command: AppliedCommand,
     fresh: AppliedCommand[],
-  ): Refused | CachedResult<Result> | undefined {
+  ): Refused | CachedResult<Result> {
     const { sequence, lowestOutstanding, payload } = decoded;
     const found = this.#find(decoded);
     if (found === undefined) return EXPIRED;
@@ -381,7 +418,6 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     const session = this.#table.touch(found, command);
     this.#table.forgetBelow(session, lowestOutstanding);
     const first = session.results.get(sequence);
-    if (first !== undefined && first.index >= (fresh[0]?.index ?? Infinity)) return undefined;
     if (first !== undefined && !isVoid(first)) return first;
     if (sequence < session.results.lowest) return FORGOTTEN;
     // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest

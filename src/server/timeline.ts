@@ -60,21 +60,12 @@ export class Timeline {
     this.#index = this.#marks.at(-1)?.index ?? 0;
   }
 
-  /** Notes a batch of committed commands. */
-  onCommands(commands: readonly AppliedCommand[], saved: SavedMarks): void {
-    const last = commands.at(-1);
-    if (last === undefined) return;
-    this.#index = last.index;
-    if (this.#hasAllMarks(last.term)) return;
-    for (const { index, term, time, payload } of commands) {
-      if (this.#hasAllMarks(term)) continue;
-      const hash = crc32(payload.subarray(0, HASHED_BYTES), crc32(`${term}/${time}`));
-      this.#marks = [...this.#marks.slice(1 - MAX_MARKS), { index, term, hash }];
-    }
+  /** Notes a committed command. */
+  onCommand({ index, term, time, payload }: AppliedCommand, saved: SavedMarks): void {
+    this.#index = index;
+    if (this.#marks.at(-MARKS_PER_TERM)?.term === term) return;
+    const hash = crc32(payload.subarray(0, HASHED_BYTES), crc32(`${term}/${time}`));
+    this.#marks = [...this.#marks.slice(1 - MAX_MARKS), { index, term, hash }];
     saved.set(KEY, this.#marks);
-  }
-
-  #hasAllMarks(term: Term): boolean {
-    return this.#marks.at(-MARKS_PER_TERM)?.term === term;
   }
 }

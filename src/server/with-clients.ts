@@ -23,7 +23,10 @@ import type { SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 
 /** Options of every member that serves clients. The session options must be the same on every member; see `SessionOptions`. */
-export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep" | "isProvisional"> {
+export interface ServerOptions extends Omit<
+  SessionOptions<unknown>,
+  "keep" | "isProvisional" | "applyEach"
+> {
   /** Used to send the responses of one turn together. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /**
@@ -77,7 +80,7 @@ export interface MachineWithClients<
  *
  * A member has one state machine: `RaftNode.start` refuses options into which a second one was spread.
  *
- * **Results and answers must be plain data** of at most 8 MiB: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
+ * **Results and answers must be plain data** of at most 8 MiB and 500 levels: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
  * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
  * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine or `parseQuery` should check them, because a
  * client can send any query.
@@ -103,7 +106,7 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 }
 
 /** Settings that only the store needs. With the hooks, its leader checks rights and replaces the call of a machine by its effects. */
-interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional"> {
+interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {
   /** Called once for a node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
   /**
@@ -118,13 +121,16 @@ interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvision
   readonly immutableResults?: boolean | undefined;
 }
 
-type OwnServer<Query> = Pick<ClientServerOptions<Query>, "parseQuery" | "rewriter" | "rights">;
+type OwnServer<Query> = Pick<
+  ClientServerOptions<Query>,
+  "parseQuery" | "rewriter" | "rights" | "errorIn"
+>;
 
 /** Like `withClients`, for valid options. */
 export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,
-  { isProvisional, serverOf, canWait, immutableResults }: Hooks<Result, Query>,
+  { serverOf, canWait, immutableResults, ...hooks }: Hooks<Result, Query>,
 ): MachineWithClients<Result, Query, Answer, Command> {
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = immutableResults === true ? encodeImmutable : encodeResult;
@@ -147,7 +153,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
       }),
   };
   const keep = (result: Result): Result => encode(result) as Result;
-  const machine = withSessions(stateMachine, { ...sessions, keep, isProvisional }, timeline);
+  const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline);
   type Server = Omit<typeof server, "parseQuery"> & OwnServer<Query>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {

@@ -5,11 +5,14 @@ import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey } from "./records.ts";
 import type { TableRecord } from "./records.ts";
 
-/** Maximum size in bytes of the values of one table that are kept in memory after they were read. */
+/** Maximum size in bytes of the values of all tables that are kept in memory after they were read. */
 const CACHE_BYTES = 16 * 1024 * 1024;
 
 /** Memory that a cached value takes up in addition to its encoded form. */
 const CACHE_OVERHEAD_BYTES = 200;
+
+/** Estimated size in bytes of a change without its key and its value. */
+export const CHANGE_BYTES = 32;
 
 /** Changes of smaller records only count by their number, because a command is hardly smaller. */
 const LARGE_BYTES = 1024;
@@ -28,17 +31,30 @@ export type Entry<Value> = readonly [key: string, value: Value];
 export type Change<Value> = Entry<Value | typeof DELETED>;
 
 /** Reads the records of one table in the database. Keys are encoded. */
-interface StoredTable {
+export interface StoredTable {
   get(key: string): Uint8Array | undefined;
   pages(range: KeyRange): AsyncIterable<readonly TableRecord[]>;
   /** Lets the event loop handle other events. */
   pause(): Promise<void>;
 }
 
+/** The memory that all tables of a database share. Sizes are estimates in bytes. */
+export class Usage {
+  /** See `TableMemory.usedBytes`. */
+  usedBytes = 0;
+  /** Size of the changes since the last flush began, and of those that are being written. */
+  recentBytes = 0;
+  flushingBytes = 0;
+  /** The caches of all tables, and the size of the values that they have got since they have last grown older. */
+  readonly caches: { age(): void }[] = [];
+  cachedBytes = 0;
+}
+
 export class DurableTable<Value> implements Table<Value> {
   readonly codec: ValueCodec<Value>;
   readonly #stored: StoredTable;
-  readonly #cache = new Cache<Value>(CACHE_BYTES);
+  readonly #usage: Usage;
+  readonly #cache: Cache<Value>;
   /** Changes since the last flush began. */
   #recent = new HashedRanges<Value | typeof DELETED>();
   /** Number of changes since the last flush began. A record that has changed several times counts several times. */
@@ -56,8 +72,10 @@ export class DurableTable<Value> implements Table<Value> {
    */
   #missing = new Set<string>();
 
-  constructor(codec: ValueCodec<Value>, stored: StoredTable) {
+  constructor(codec: ValueCodec<Value>, stored: StoredTable, usage: Usage) {
     this.codec = codec;
+    this.#usage = usage;
+    this.#cache = new Cache(usage);
     this.#stored = stored;
   }
 
@@ -83,15 +101,13 @@ export class DurableTable<Value> implements Table<Value> {
 
   set(key: string, value: Value): void {
     this.changesSinceFlush += 1;
-    this.#recent.set(key, value);
-    this.#forget(key);
+    this.#onChange(key, this.#recent.set(key, value), value);
   }
 
   delete(key: string): void {
     this.changesSinceFlush += 1;
-    if (this.#missing.delete(key)) this.#recent.delete(key);
-    else this.#recent.set(key, DELETED);
-    this.#forget(key);
+    if (this.#missing.delete(key)) this.#onChange(key, this.#recent.delete(key), undefined);
+    else this.#onChange(key, this.#recent.set(key, DELETED), DELETED);
   }
 
   noteMissing(key: string): void {
@@ -136,10 +152,22 @@ export class DurableTable<Value> implements Table<Value> {
     this.#cache.clear();
   }
 
-  /** Removes a record from the cache, because it has changed. */
-  #forget(key: string): void {
+  /** Counts a change in memory that replaces another one, and removes its record from the cache. */
+  #onChange(
+    key: string,
+    former: Value | typeof DELETED | undefined,
+    value: Value | typeof DELETED | undefined,
+  ): void {
+    const size = this.#sizeOf(key, value);
+    this.#usage.usedBytes += size;
+    this.#usage.recentBytes += size - this.#sizeOf(key, former);
     const bytes = this.#cache.delete(key);
     if (bytes >= LARGE_BYTES) this.largeBytesSinceFlush += bytes;
+  }
+
+  #sizeOf(key: string, value: Value | typeof DELETED | undefined): number {
+    if (value === undefined) return 0;
+    return CHANGE_BYTES + key.length + (value === DELETED ? 0 : (this.codec.sizeOf?.(value) ?? 0));
   }
 
   async *#decoded(range: KeyRange): AsyncGenerator<readonly Entry<Value>[]> {
@@ -216,17 +244,53 @@ export async function* applyChanges<Value>(
   yield page;
 }
 
-/** A bounded cache of values. It forgets values that were not used for a while. */
+/**
+ * Merges two sorted sources of pages, as they are when the first page is requested. If both contain a key, that of `newer` counts. Yields at
+ * least one page.
+ */
+export async function* mergePages<Value>(
+  newer: AsyncGenerator<readonly Change<Value>[]>,
+  older: AsyncGenerator<readonly Entry<Value>[]>,
+  range: KeyRange,
+): AsyncGenerator<readonly Entry<Value>[]> {
+  const precedes = orderOf(range);
+  try {
+    let [changes, entries] = await Promise.all([nextPage(newer), nextPage(older)]);
+    do {
+      // Up to the earlier one of the two last keys, both sources are known.
+      const [changed, stored] = [changes?.at(-1)?.[0], entries?.at(-1)?.[0]];
+      const isChangeFirst =
+        stored === undefined || (changed !== undefined && precedes(changed, stored));
+      const last = (isChangeFirst ? changed : stored) ?? "";
+      const take = <Item extends Entry<unknown>>(page: Item[] = []): Item[] =>
+        page.splice(0, page.findLastIndex(([key]) => !precedes(last, key)) + 1);
+      const merged = [...mergeChanges(take(changes).values(), take(entries), precedes)];
+      yield merged.filter((entry): entry is Entry<Value> => entry[1] !== DELETED);
+      if (changes?.length === 0) changes = await nextPage(newer);
+      if (entries?.length === 0) entries = await nextPage(older);
+    } while ((changes ?? entries) !== undefined);
+  } finally {
+    await Promise.all([newer.return(undefined), older.return(undefined)]);
+  }
+}
+
+/** Returns a copy of the next page, or `undefined` at the end. */
+async function nextPage<Item>(pages: AsyncGenerator<readonly Item[]>): Promise<Item[] | undefined> {
+  const step = await pages.next();
+  return step.done === true ? undefined : step.value.slice();
+}
+
+/** A cache of values. It forgets values that were not used for a while, so that all caches of a database together have a bounded size. */
 class Cache<Value> {
-  readonly #maxBytes: number;
-  /** Values that were used since the last time that this map was full. */
+  readonly #usage: Usage;
+  /** Values that were used since the last call of `age`. */
   #recent = new Map<string, Sized<Value>>();
-  #recentBytes = 0;
-  /** The values before those. They are forgotten when `#recent` is full again. */
+  /** The values before those. The next call forgets them. */
   #former = new Map<string, Sized<Value>>();
 
-  constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes;
+  constructor(usage: Usage) {
+    this.#usage = usage;
+    usage.caches.push(this);
   }
 
   get(key: string): Value | undefined {
@@ -239,20 +303,25 @@ class Cache<Value> {
 
   /** Adds a value that takes up about `bytes` in memory. */
   add(key: string, value: Value, bytes: number): void {
-    this.#recentBytes += bytes;
-    if (2 * this.#recentBytes > this.#maxBytes) {
-      this.#former = this.#recent;
-      this.#recent = new Map();
-      this.#recentBytes = bytes;
+    const usage = this.#usage;
+    usage.cachedBytes += bytes;
+    if (2 * usage.cachedBytes > CACHE_BYTES) {
+      for (const cache of usage.caches) cache.age();
+      usage.cachedBytes = bytes;
     }
     this.#recent.set(key, { value, bytes });
+  }
+
+  age(): void {
+    this.#former = this.#recent;
+    this.#recent = new Map();
   }
 
   /** Returns the size of the value in bytes, or 0 if the cache did not have it. */
   delete(key: string): number {
     const found = this.#recent.get(key) ?? this.#former.get(key);
     if (found === undefined) return 0;
-    this.#recent.delete(key);
+    if (this.#recent.delete(key)) this.#usage.cachedBytes -= found.bytes;
     this.#former.delete(key);
     return found.bytes;
   }
@@ -260,7 +329,6 @@ class Cache<Value> {
   clear(): void {
     this.#recent = new Map();
     this.#former = new Map();
-    this.#recentBytes = 0;
   }
 }
 

@@ -4,12 +4,15 @@
  * ```
  *   meta/0000007                       the log index, the store id of the log, and the current generation
  *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
+ *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
  * ```
  *
  * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
  *   records, and is not used.
  * - A snapshot is restored in many batches, as a new generation. The next flush makes this generation current. Then the others
  *   are deleted.
+ * - One command can change more than fits into memory, for example if a million keys expire. Its changes are then *staged* in many batches.
+ *   The next flush marks them as complete, and moves them to their places. `open` goes on with that, or deletes them if they are incomplete.
  * - Each value has a checksum, because LevelDB does not verify its own ones when it reads.
  */
 
@@ -18,11 +21,18 @@ import type { LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
-import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { KeyRange, Table, TableMemory, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
-import { applyChanges, DELETED, DurableTable } from "./durable-table.ts";
-import type { Change } from "./durable-table.ts";
+import {
+  applyChanges,
+  CHANGE_BYTES,
+  DELETED,
+  DurableTable,
+  mergePages,
+  Usage,
+} from "./durable-table.ts";
+import type { Change, StoredTable } from "./durable-table.ts";
 import {
   checkTableName,
   compareTables,
@@ -32,17 +42,26 @@ import {
   splitPath,
   unknownTable,
 } from "./records.ts";
-import type { TableChange, TableRecord, TableStore } from "./records.ts";
+import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
 const VERSION = 2;
-/** Estimated size in bytes of a deleted record in memory. Other small changes come with a command of at least this size. */
-const MIN_RECORD_BYTES = 32;
+/** The version while staged changes are being moved, because an older build would not see them. */
+const VERSION_WHILE_MOVING = 3;
 const CHECKSUM_BYTES = 4;
+
+/** Maximum size in bytes of the changes in memory. In the heap, they can take up almost three times as much. */
+const MAX_CHANGED_BYTES = 16 * 2 ** 20;
+
+/** Begins the paths of staged changes. It comes after the names of all tables. */
+const STAGED = "~";
+const DELETION = new Uint8Array(0);
 
 /** The content of the `meta` record. */
 interface Meta {
   readonly index: LogIndex;
   readonly generation: number;
+  /** Whether the staged changes are a part of the state. */
+  readonly isMoving?: boolean;
 }
 
 /** The changes of one table. */
@@ -53,11 +72,19 @@ interface TableChanges {
 }
 
 /** Returns the tables in a store, which they open and close. They can be opened once. */
-export function durableTables(store: TableStore, clock: Clock): Tables {
-  return new DurableTables(store, clock);
+export function durableTables(
+  store: TableStore,
+  clock: Clock,
+  maxChangedBytes: number = MAX_CHANGED_BYTES,
+): Tables {
+  return new DurableTables(store, clock, maxChangedBytes);
 }
 
-class DurableTables implements Tables, DurableState {
+class DurableTables implements Tables, DurableState, TableMemory {
+  readonly #maxChangedBytes: number;
+  readonly #usage = new Usage();
+  /** Whether there are staged changes, and whether they wait for a flush or one is moving them. */
+  #stage: "empty" | "waiting" | "moving" = "empty";
   readonly #store: TableStore;
   readonly #clock: Clock;
   readonly #tables = new Map<string, DurableTable<unknown>>();
@@ -72,8 +99,11 @@ class DurableTables implements Tables, DurableState {
   #clearing: Promise<void> = Promise.resolve();
   /** Set when damaged data was read. */
   #damage: RaftError | undefined;
+  /** The last batch. After a failed one, all later ones fail, too. */
+  #writing: Promise<void> = Promise.resolve();
 
-  constructor(store: TableStore, clock: Clock) {
+  constructor(store: TableStore, clock: Clock, maxChangedBytes: number) {
+    this.#maxChangedBytes = maxChangedBytes;
     this.#store = store;
     this.#clock = clock;
   }
@@ -82,24 +112,37 @@ class DurableTables implements Tables, DurableState {
     return this;
   }
 
+  get memory(): TableMemory {
+    return this;
+  }
+
+  get usedBytes(): number {
+    return this.#usage.usedBytes;
+  }
+
+  get isFull(): boolean {
+    const { recentBytes, flushingBytes } = this.#usage;
+    return recentBytes > 0 && recentBytes + flushingBytes > 1.5 * this.#maxChangedBytes;
+  }
+
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value> {
     checkTableName(name, this.#tables);
-    const table = new DurableTable(codec, {
+    const stored: StoredTable = {
       get: (key) => this.#get(`${name}/${key}`),
       pages: ({ start = "", end, reverse = false }: KeyRange) => {
         const last = end === undefined ? `${name}0` : `${name}/${end}`;
         return this.#pages({ start: `${name}/${start}`, end: last, reverse }, name.length + 1);
       },
       pause: () => this.#pause(),
-    });
+    };
+    const table = new DurableTable(codec, stored, this.#usage);
     this.#tables.set(name, table);
     return table;
   }
 
   async open(storeId: string): Promise<LogIndex> {
     this.#storeId = storeId;
-    if (!(await this.#openExisting())) await this.#store.open({ isNew: true });
-    this.#generation = this.#meta.generation;
+    if (!(await this.#openExisting())) await this.#openNew();
     this.#clearOthers();
     return this.#meta.index;
   }
@@ -114,15 +157,21 @@ class DurableTables implements Tables, DurableState {
       records += table.recordsSinceFlush;
       largeBytes += table.largeBytesSinceFlush;
     }
-    return largeBytes + records * Math.max(MIN_RECORD_BYTES, commandBytes / Math.max(1, changes));
+    // Small changes other than deletions come with a command of their size.
+    const guess =
+      largeBytes + records * Math.max(CHANGE_BYTES, commandBytes / Math.max(1, changes));
+    return this.#stage === "waiting" ? Infinity : Math.max(guess, this.#usage.recentBytes);
+  }
+
+  async spill(): Promise<void> {
+    await this.#flushing;
+    if (this.#usage.recentBytes <= this.#maxChangedBytes) return;
+    this.#stage = "waiting";
+    await this.#writeChanges(this.#meta, { sync: false });
   }
 
   flush(index: LogIndex): Promise<void> {
-    const tables = [...this.#tables.values()];
-    const changes = this.#changesOf((table) => table.beginFlush());
-    const flush = this.#flush({ index, generation: this.#generation }, changes).then(() => {
-      for (const table of tables) table.endFlush();
-    });
+    const flush = this.#flush(index);
     this.#flushing = flush.catch(() => undefined);
     return flush;
   }
@@ -135,8 +184,7 @@ class DurableTables implements Tables, DurableState {
     await this.#flushing;
     const generation = this.#number + 1;
     await readingSnapshot(this.#restore(generation, chunks));
-    this.#generation = generation;
-    for (const table of this.#tables.values()) table.reset();
+    this.#begin(generation);
   }
 
   async reclaim(effort: ReclaimEffort): Promise<void> {
@@ -146,9 +194,8 @@ class DurableTables implements Tables, DurableState {
   /** Makes an empty generation current, as the state at index 0. */
   async discard(): Promise<void> {
     await this.#flushing;
-    this.#generation = this.#number + 1;
-    for (const table of this.#tables.values()) table.reset();
-    await this.#flush({ index: 0, generation: this.#generation }, []);
+    this.#begin(this.#number + 1);
+    await this.#flush(0);
     await this.#clearing;
   }
 
@@ -156,6 +203,14 @@ class DurableTables implements Tables, DurableState {
     await this.#flushing;
     if (this.#damage !== undefined) await this.#markDamage();
     await this.#store.close();
+  }
+
+  async #openNew(): Promise<void> {
+    await this.#store.open({ isNew: true });
+    this.#meta = { index: 0, generation: 0 };
+    this.#number = 0;
+    this.#writing = Promise.resolve();
+    this.#begin(0);
   }
 
   /** Returns whether there is usable data. If so, the store is open. */
@@ -168,7 +223,10 @@ class DurableTables implements Tables, DurableState {
     }
     let isUsable = false;
     try {
-      isUsable = await this.#readMeta();
+      if (await this.#readMeta()) {
+        await this.#emptyStage();
+        isUsable = true;
+      }
     } catch (error) {
       if (!isRaftError(error, "RAFT_CORRUPT")) throw error;
     } finally {
@@ -184,13 +242,13 @@ class DurableTables implements Tables, DurableState {
     for await (const page of this.#store.pages(range)) found.push(...page);
     const [record] = found;
     if (record === undefined || found.length > 1) return false;
-    const [path, sealed] = record;
+    const [path, bytes] = record;
     const content = await readingSnapshot(
-      Promise.resolve().then(() => arrayFrom(decode(unseal(path, sealed)))),
+      Promise.resolve().then(() => arrayFrom(decode(unseal(path, bytes)))),
     );
     const [version, storeId, number, generation, index] = content;
     // Data that counts as missing is deleted.
-    if (version !== VERSION) {
+    if (version !== VERSION && version !== VERSION_WHILE_MOVING) {
       const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
       throw new RaftError(
         "RAFT_FORMAT_VERSION",
@@ -199,14 +257,59 @@ class DurableTables implements Tables, DurableState {
     }
     if (storeId !== this.#storeId || path !== metaPath(naturalFrom(number))) return false;
     this.#number = naturalFrom(number);
-    this.#meta = { index: naturalFrom(index), generation: naturalFrom(generation) };
+    const isMoving = version === VERSION_WHILE_MOVING;
+    this.#generation = naturalFrom(generation);
+    this.#meta = { index: naturalFrom(index), generation: this.#generation, isMoving };
     return true;
   }
 
-  async #flush(meta: Meta, changes: readonly TableChanges[]): Promise<void> {
-    const isNewGeneration = meta.generation !== this.#meta.generation;
-    await this.#write(meta, meta.generation, encoded(changes), { sync: true });
+  /** Reads another generation from now on. */
+  #begin(generation: number): void {
+    this.#generation = generation;
+    this.#stage = "empty";
+    for (const table of this.#tables.values()) table.reset();
+    Object.assign(this.#usage, { recentBytes: 0, flushingBytes: 0 });
+  }
+
+  async #flush(index: LogIndex): Promise<void> {
+    const generation = this.#generation;
+    const isNewGeneration = generation !== this.#meta.generation;
+    const isMoving = this.#stage !== "empty";
+    if (isMoving) this.#stage = "moving";
+    await this.#writeChanges({ index, generation, isMoving }, { sync: true });
+    if (isMoving) await this.#emptyStage();
     if (isNewGeneration) this.#clearOthers();
+  }
+
+  /** Writes the changes in memory as one batch: to the stage, unless that is empty. */
+  async #writeChanges(meta: Meta, options: { readonly sync: boolean }): Promise<void> {
+    const changes = encoded(this.#changesOf((table) => table.beginFlush()));
+    Object.assign(this.#usage, { recentBytes: 0, flushingBytes: this.#usage.recentBytes });
+    const prefix = dataPath(this.#generation);
+    const records =
+      this.#stage === "empty"
+        ? sealed(prefix, changes)
+        : sealed(prefix + STAGED, changes, DELETION);
+    await this.#write(meta, records, options);
+    for (const table of this.#tables.values()) table.endFlush();
+    this.#usage.flushingBytes = 0;
+  }
+
+  /** Moves the staged changes to their places if they are complete, and otherwise deletes them. */
+  async #emptyStage(): Promise<void> {
+    const meta = this.#meta;
+    const prefix = dataPath(this.#generation);
+    const range = { start: prefix + STAGED, end: `${prefix + STAGED}~`, reverse: false };
+    for await (const page of this.#store.pages(range)) {
+      const changes = page.flatMap(([key, value]): TableChange[] => {
+        const place = prefix + key.slice(range.start.length);
+        const moved: TableChange = [place, value.length === 0 ? undefined : value];
+        return meta.isMoving === true ? [[key, undefined], moved] : [[key, undefined]];
+      });
+      await this.#write(meta, changes, { sync: false });
+    }
+    if (meta.isMoving === true) await this.#write({ ...meta, isMoving: false }, [], { sync: true });
+    this.#stage = "empty";
   }
 
   /** Writes the snapshot as a new generation, which is not current yet. */
@@ -219,27 +322,30 @@ class DurableTables implements Tables, DurableState {
         // Throws if the value is invalid.
         table.codec.decode(value);
       }
-      await this.#write(this.#meta, generation, records, { sync: false });
+      await this.#write(this.#meta, sealed(dataPath(generation), records), { sync: false });
     }
   }
 
-  async #write(
+  #write(
     meta: Meta,
-    generation: number,
-    changes: Iterable<Change<Uint8Array>>,
+    changes: Iterable<TableChange>,
     options: { readonly sync: boolean },
   ): Promise<void> {
-    if (this.#damage !== undefined) throw this.#damage;
-    const number = this.#number + 1;
-    const path = metaPath(number);
-    const content = encode([VERSION, this.#storeId, number, meta.generation, meta.index]);
-    const replaced: readonly TableChange[] = [
-      [metaPath(this.#number), undefined],
-      [path, seal(path, content)],
-    ];
-    await this.#store.batch(batchOf(replaced, dataPath(generation), changes), options);
-    this.#number = number;
-    this.#meta = meta;
+    const write = async (): Promise<void> => {
+      if (this.#damage !== undefined) throw this.#damage;
+      const number = this.#number + 1;
+      const path = metaPath(number);
+      const version = meta.isMoving === true ? VERSION_WHILE_MOVING : VERSION;
+      const content = encode([version, this.#storeId, number, meta.generation, meta.index]);
+      const replaced: readonly TableChange[] = [
+        [metaPath(this.#number), undefined],
+        [path, seal(path, content)],
+      ];
+      await this.#store.batch(joined(replaced, changes), options);
+      this.#number = number;
+      this.#meta = meta;
+    };
+    return (this.#writing = this.#writing.then(write));
   }
 
   /** Lets the event loop handle other events. */
@@ -268,28 +374,53 @@ class DurableTables implements Tables, DurableState {
 
   #get(path: string): Uint8Array | undefined {
     if (this.#damage !== undefined) throw this.#damage;
-    const sealed = this.#noticing(() => this.#store.get(dataPath(this.#generation) + path));
-    return sealed === undefined ? undefined : this.#noticing(() => unseal(path, sealed));
+    const prefix = dataPath(this.#generation);
+    return this.#noticing(() => {
+      const staged = this.#stage === "empty" ? undefined : this.#store.get(prefix + STAGED + path);
+      const record = staged ?? this.#store.get(prefix + path);
+      if (record === undefined || staged?.length === 0) return undefined;
+      this.#usage.usedBytes += record.length;
+      return unseal(path, record);
+    });
   }
 
   /** Reads pages of records. The first `cut` characters are removed from their paths. */
-  async *#pages(
-    { start, end, reverse }: { start: string; end: string; reverse: boolean },
-    cut: number,
-  ): AsyncGenerator<readonly TableRecord[]> {
+  async *#pages(range: StoreKeys, cut: number): AsyncGenerator<readonly TableRecord[]> {
     if (this.#damage !== undefined) throw this.#damage;
-    const prefix = dataPath(this.#generation);
-    const range = { start: prefix + start, end: prefix + end, reverse };
     try {
-      for await (const page of this.#store.pages(range)) {
-        yield page.map(([key, sealed]) => {
-          const path = key.slice(prefix.length);
-          return [path.slice(cut), unseal(path, sealed)];
-        });
-      }
+      for await (const page of this.#sealedPages(range))
+        yield page.map(([path, record]) => [path.slice(cut), unseal(path, record)]);
     } catch (error) {
       throw this.#noticed(error);
     }
+  }
+
+  /** Reads pages of records with their checksums, including the staged changes. */
+  #sealedPages(range: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
+    const prefix = dataPath(this.#generation);
+    const stored = this.#pagesBelow(prefix, range, (record) => record);
+    if (this.#stage === "empty") return stored;
+    // The stage is read first, because a change can leave it at any moment.
+    const staged = this.#pagesBelow(prefix + STAGED, range, (record) =>
+      record.length === 0 ? DELETED : record,
+    );
+    return mergePages<Uint8Array>(staged, stored, range);
+  }
+
+  async *#pagesBelow<Value>(
+    prefix: string,
+    { start, end, reverse }: StoreKeys,
+    convert: (record: Uint8Array) => Value,
+  ): AsyncGenerator<readonly (readonly [string, Value])[]> {
+    for await (const page of this.#store.pages({
+      start: prefix + start,
+      end: prefix + end,
+      reverse,
+    }))
+      yield page.map(([key, record]) => {
+        this.#usage.usedBytes += record.length;
+        return [key.slice(prefix.length), convert(record)];
+      });
   }
 
   #noticing<Value>(read: () => Value): Value {
@@ -348,29 +479,33 @@ function* encoded(tables: readonly TableChanges[]): Generator<Change<Uint8Array>
   }
 }
 
-/** Yields the changes of the `meta` records, then those of a generation. Encodes each value when it is needed. */
-function* batchOf(
-  replaced: readonly TableChange[],
+/** Yields the changes of the store for those of tables. Encodes each value when it is needed. `deletion` is the record of a deleted key. */
+function* sealed(
   prefix: string,
   changes: Iterable<Change<Uint8Array>>,
+  deletion?: Uint8Array,
 ): Generator<TableChange> {
-  yield* replaced;
   for (const [path, value] of changes)
-    yield [prefix + path, value === DELETED ? undefined : seal(path, value)];
+    yield [prefix + path, value === DELETED ? deletion : seal(path, value)];
+}
+
+function* joined<Item>(first: Iterable<Item>, second: Iterable<Item>): Generator<Item> {
+  yield* first;
+  yield* second;
 }
 
 /** Adds a checksum of the path and the value. */
 function seal(path: string, value: Uint8Array): Uint8Array {
-  const sealed = Buffer.allocUnsafe(CHECKSUM_BYTES + value.length);
-  sealed.writeUInt32BE(crc32(value, crc32(path)));
-  sealed.set(value, CHECKSUM_BYTES);
-  return sealed;
+  const record = Buffer.allocUnsafe(CHECKSUM_BYTES + value.length);
+  record.writeUInt32BE(crc32(value, crc32(path)));
+  record.set(value, CHECKSUM_BYTES);
+  return record;
 }
 
-function unseal(path: string, sealed: Uint8Array): Uint8Array {
-  const value = sealed.subarray(CHECKSUM_BYTES);
-  const view = Buffer.from(sealed.buffer, sealed.byteOffset, sealed.length);
-  if (sealed.length >= CHECKSUM_BYTES && view.readUInt32BE() === crc32(value, crc32(path)))
+function unseal(path: string, record: Uint8Array): Uint8Array {
+  const value = record.subarray(CHECKSUM_BYTES);
+  const view = Buffer.from(record.buffer, record.byteOffset, record.length);
+  if (record.length >= CHECKSUM_BYTES && view.readUInt32BE() === crc32(value, crc32(path)))
     return value;
   throw new RaftError("RAFT_CORRUPT", `the record ${path} has a wrong checksum`);
 }

@@ -31,19 +31,26 @@ export class HashedRanges<Value> {
     return this.#parts[this.#positionOf(key)]?.values.get(key);
   }
 
-  set(key: string, value: Value): void {
+  /** Returns the former value. */
+  set(key: string, value: Value): Value | undefined {
     const at = this.#positionOf(key);
     const part = this.#ownPart(at);
-    if (part === undefined) return;
+    if (part === undefined) return undefined;
     const { size } = part.values;
+    const former = part.values.get(key);
     part.values.set(key, value);
-    if (part.values.size === size) return;
+    if (part.values.size === size) return former;
     this.#size += 1;
     if (size === MAX_KEYS) this.#divide(at, part);
+    return undefined;
   }
 
-  delete(key: string): void {
-    if (this.#ownPart(this.#positionOf(key))?.values.delete(key) === true) this.#size -= 1;
+  /** Returns the former value. */
+  delete(key: string): Value | undefined {
+    const values = this.#ownPart(this.#positionOf(key))?.values;
+    const former = values?.get(key);
+    if (values?.delete(key) === true) this.#size -= 1;
+    return former;
   }
 
   /** Returns an empty map that is already divided for similar keys. */

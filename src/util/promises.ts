@@ -20,3 +20,21 @@ export function orReject<Value>(call: () => Promise<Value>): Promise<Value> {
     return Promise.reject(isError(error) ? error : new Error(String(error)));
   }
 }
+
+/**
+ * Work that rarely has to wait. It yields a promise to wait for it, and `undefined` to go on. An `async` function would make all callers wait each
+ * time.
+ */
+export type Steps<Value = void> = Generator<PromiseLike<unknown> | undefined, Value, void>;
+
+/** Runs all steps. Returns a promise only if one of them waits. */
+export function runSteps<Value>(steps: Steps<Value>): Value | Promise<Value> {
+  let step = steps.next();
+  while (step.done !== true && step.value === undefined) step = steps.next();
+  if (step.done === true) return step.value;
+  const runRest = async (): Promise<Value> => {
+    for (; step.done !== true; step = steps.next()) if (step.value !== undefined) await step.value;
+    return step.value;
+  };
+  return runRest();
+}

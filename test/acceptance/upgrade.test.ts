@@ -1,8 +1,8 @@
 /**
  * Upgrades a cluster from an earlier commit to this checkout, one member at a time, while clients of both builds use it.
  *
- *     npm run test:upgrade                        from the last commit
- *     COMMIT=HEAD~5 npm run test:upgrade          from another one, such as the last release
+ *     npm run test:upgrade                        from the last release, 0.2.0
+ *     COMMIT=HEAD~5 npm run test:upgrade          from another commit
  *
  * The test builds the earlier commit, which takes half a minute and needs the history of the repository and the npm registry. So it is
  * not a part of `npm test`.
@@ -21,7 +21,7 @@ import { isRaftError } from "../../src/errors.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
 
-const commit = process.env["COMMIT"] ?? "HEAD";
+const commit = process.env["COMMIT"] ?? "c31c0c16";
 
 /** Calls of each client between two steps of the upgrade. */
 const CALLS = 200;

@@ -291,9 +291,9 @@ describe("the recordings are complete (if not, raise the version and run npm run
 
     const paths = (await Promise.all(versions.map(recordsOf))).flatMap(Object.keys);
 
-    // The table with the format version is empty in version 1.
+    // These tables only have records while a command is being applied.
     const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
-    expect(empty).toEqual(["format"]);
+    expect(empty).toEqual(["undo", "released-locks", "touched-queues"]);
   });
 
   test("each kind of change of the log is recorded, and so are a snapshot file and a table file of LevelDB", () => {

@@ -47,7 +47,9 @@ const sent: fc.Arbitrary<Sent> = fc.oneof(
       fc.tuple(fc.constant("members"), fc.constantFrom(["cancel"], ["transfer", "n2", "n1"])),
     )
     .map(([type, query]): Sent => {
-      return { body: { type, query: encode(query) }, request: (id) => ({ type, id, query }) };
+      const encoded = encode(query);
+      const size = type === "members" ? {} : { bytes: encoded.length };
+      return { body: { type, query: encoded }, request: (id) => ({ type, id, query, ...size }) };
     }),
   fc.constant<Sent>({ body: { type: "status" }, request: (id) => ({ type: "status", id }) }),
 );

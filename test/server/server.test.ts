@@ -287,13 +287,23 @@ test("a result that toPlain cannot convert is an error for its own request only"
   ]);
 });
 
-test("a result that cannot be encoded closes the connection", async () => {
+test("a result that contains itself ends its request with an unknown outcome", async () => {
   const world = new World();
   world.receive(propose(1));
   const circle: unknown[] = [];
   circle.push(circle);
   const [first] = world.submitted;
   first?.handler.completed(first.requestId, 11, circle);
+
+  const error = { code: "RAFT_INTERNAL", outcome: "unknown" };
+  expect(await world.responses()).toMatchObject([{ type: "failed", id: 1, error }]);
+});
+
+test("a result that cannot be encoded closes the connection", async () => {
+  const world = new World();
+  world.receive(propose(1));
+  const [first] = world.submitted;
+  first?.handler.completed(first.requestId, 11, [2n ** 80n]);
 
   expect(await world.responses()).toEqual([]);
   expect(world.connection.closed).toBe(true);

@@ -393,7 +393,7 @@ test("a record that is added and deleted before the next flush is not written, a
   left.delete("1");
   change();
   await flushed;
-  expect(tables.durable?.unflushedBytes?.(0)).toBe(32);
+  expect(tables.durable?.unflushedBytes?.(0)).toBe(33);
   await tables.durable?.flush(2);
   expect((await openOn(disk)).left.get("1")).toBeUndefined();
 });

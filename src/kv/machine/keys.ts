@@ -3,6 +3,8 @@
 import type { LogIndex } from "../../core/types.ts";
 import type { Table, Tables } from "../../interfaces/tables.ts";
 import type { KvChange } from "../protocol/changes.ts";
+import type { KeyItem } from "../protocol/commands.ts";
+import { isJobOperation } from "../protocol/job-operations.ts";
 import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
 import type { Expiry, KvOperation, RangeQuery } from "../protocol/keys.ts";
 import { changeBy } from "../protocol/new-value.ts";
@@ -13,7 +15,9 @@ import type {
   KvRangeAnswer,
   VersionedValue,
 } from "../protocol/results.ts";
-import { lengthOf } from "../protocol/values.ts";
+import { MAX_TOUCHED_LENGTH } from "../protocol/transactions.ts";
+import { lengthOf, MAX_VALUE_LENGTH } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
 import type { Deadline } from "./deadlines.ts";
 import { Deadlines } from "./deadlines.ts";
 import type { Leases } from "./leases.ts";
@@ -32,7 +36,7 @@ export class Keys {
   readonly #table: Table<VersionedValue>;
   readonly expiries: Expiries;
   readonly #views: Views;
-  readonly #changes = new LastChanges();
+  readonly #changes = new LastChanges((key) => this.#table.get(key)?.value);
 
   constructor(tables: UndoableTables, deadlines: Deadlines, leases: Leases) {
     tables.onUndo(() => this.load());
@@ -48,8 +52,21 @@ export class Keys {
   }
 
   /** Returns the last change of each key since the last call. Must be called after each command. */
-  takeChanges(): readonly KvChange[] {
+  takeChanges(): Iterable<KvChange> {
     return this.#changes.take();
+  }
+
+  /** Returns whether the keys of these items have values that are too large for one command. It stops reading them at the limit. */
+  areTooLarge(items: readonly KeyItem[]): boolean {
+    if (items.length * MAX_VALUE_LENGTH <= MAX_TOUCHED_LENGTH) return false;
+    const keys = items.flatMap((item) => ("type" in item && isJobOperation(item) ? [] : item.key));
+    let length = 0;
+    for (const key of new Set(keys)) {
+      const found = this.#table.get(key);
+      if (found !== undefined && (length += lengthOf(found.value)) > MAX_TOUCHED_LENGTH)
+        return true;
+    }
+    return false;
   }
 
   get(key: string): VersionedValue | undefined {
@@ -230,30 +247,45 @@ function deadlineOf(key: string, time: number): Deadline {
 
 const NONE: readonly KvChange[] = [];
 
-/** The changes of one command: the last one of each key, because a thousand values of a large key would fill the memory. */
+/** The changes of one command: the last one of each key. Their values stay in the table, because they could fill the memory. */
 class LastChanges {
+  readonly #valueOf: (key: string) => StoredValue | undefined;
   /** The only change of most commands, which need no map. */
   #first: KvChange | undefined;
-  /** All changes, if there is more than one. */
-  #all: Map<string, KvChange> | undefined;
+  /** The types of all changes, if there is more than one. */
+  #all: Map<string, KvChange["type"]> | undefined;
+
+  constructor(valueOf: (key: string) => StoredValue | undefined) {
+    this.#valueOf = valueOf;
+  }
 
   add(change: KvChange): void {
     if (this.#first === undefined) {
       this.#first = change;
       return;
     }
-    this.#all ??= new Map([[this.#first.key, this.#first]]);
+    this.#all ??= new Map([[this.#first.key, this.#first.type]]);
     // A key that changes again becomes the last one.
     this.#all.delete(change.key);
-    this.#all.set(change.key, change);
+    this.#all.set(change.key, change.type);
   }
 
-  /** Removes all changes, and returns them in their order. */
-  take(): readonly KvChange[] {
-    if (this.#first === undefined) return NONE;
-    const changes = this.#all === undefined ? [this.#first] : [...this.#all.values()];
+  /** Removes all changes, and returns them in their order. The caller must use them before the next change. */
+  take(): Iterable<KvChange> {
+    const [first, all] = [this.#first, this.#all];
     this.#first = undefined;
     this.#all = undefined;
-    return changes;
+    if (first === undefined) return NONE;
+    return all === undefined ? [first] : this.#withValues(all, first.index);
+  }
+
+  *#withValues(all: Map<string, KvChange["type"]>, index: LogIndex): Generator<KvChange> {
+    for (const [key, type] of all)
+      yield {
+        type,
+        key,
+        value: type === "put" ? this.#valueOf(key) : undefined,
+        index,
+      } as KvChange;
   }
 }

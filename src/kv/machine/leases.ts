@@ -163,18 +163,16 @@ export class Leases {
     this.#leases.set(String(id), { ...lease, references: lease.references - 1 });
   }
 
-  /** Removes a lease. Resolves with everything that belonged to it, in order of kind and reference. The caller must release it now. */
-  async end(id: LogIndex): Promise<readonly Reference[]> {
+  /** Removes a lease. Yields everything that belonged to it, in order of kind and reference. The caller must release all of it now. */
+  async *end(id: LogIndex): AsyncGenerator<Reference> {
     const lease = this.#leases.get(String(id));
-    if (lease === undefined) return [];
+    if (lease === undefined) return;
     this.#leases.delete(String(id));
     this.#deadlines.delete(deadlineOf(id, lease));
-    const references: Reference[] = [];
     for await (const [key] of this.#referencesOf(id)) {
       this.#references.delete(key);
-      references.push(referenceFrom(key));
+      yield referenceFrom(key);
     }
-    return references;
   }
 
   /** Returns a part of the list of leases. Counting takes time, so the part ends when its leases have 20,000 references or more. */

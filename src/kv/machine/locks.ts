@@ -4,7 +4,9 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
-import type { Table, Tables } from "../../interfaces/tables.ts";
+import type { Table } from "../../interfaces/tables.ts";
+import { runSteps } from "../../util/promises.ts";
+import type { Steps } from "../../util/promises.ts";
 import type {
   AcquireCommand,
   LockEntry,
@@ -13,11 +15,13 @@ import type {
   RequestId,
   RequestState,
 } from "../protocol/locks.ts";
+import type { Agenda } from "./agenda.ts";
 import type { Leases } from "./leases.ts";
 import { appendTo, removeFrom } from "./linked-records.ts";
 import type { LinkedList, Links, Relink } from "./linked-records.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec } from "./record-codecs.ts";
+import type { UndoableTables } from "./undoable-tables.ts";
 
 /** A lock that is held. A free lock has no record. */
 export interface Lock extends LinkedList {
@@ -51,19 +55,22 @@ export class Locks {
   readonly #leases: LeasesOfLocks;
   readonly #onChange: (request: RequestId) => void;
   /** Names of the locks of which `removeReference` has removed a request. */
-  readonly #released = new Set<string>();
+  readonly #released: Agenda;
+  readonly #tables: UndoableTables;
 
   /**
    * `onChange` is called for each request that gets the lock or is removed. Read the state of the request after the current command,
    * because the same command can also remove a request that has just got the lock.
    */
   constructor(
-    tables: Tables,
+    tables: UndoableTables,
     leases: LeasesOfLocks,
     onChange: (request: RequestId) => void = () => undefined,
   ) {
     this.#locks = tables.table("locks", plainCodec());
     this.#requests = tables.table("lock-requests", plainCodec());
+    this.#released = tables.agenda("released-locks");
+    this.#tables = tables;
     this.#leases = leases;
     this.#onChange = onChange;
   }
@@ -113,13 +120,17 @@ export class Locks {
     const lock = this.#remove({ name, lease, request: Number(reference.slice(0, nameAt - 1)) });
     if (lock === undefined) return;
     this.#save(name, lock);
-    this.#released.add(name);
+    if (lock.waiters > 0) this.#released.add(name);
   }
 
   /** Grants the locks that `removeReference` has freed. */
-  grantReleased(moment: Moment): void {
-    for (const name of this.#released) this.#grantNext(name, this.#open(name), moment);
-    this.#released.clear();
+  grantReleased(moment: Moment): Promise<void> | void {
+    return runSteps(this.#released.takeAll((name) => this.#grantFreed(name, moment)));
+  }
+
+  *#grantFreed(name: string, moment: Moment): Steps {
+    this.#grantNext(name, this.#open(name), moment);
+    yield this.#tables.makeRoom();
   }
 
   /** Returns "granted", "waiting" or "gone". */

@@ -4,6 +4,7 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Clock } from "../../interfaces/clock.ts";
 import type {
@@ -18,19 +19,32 @@ import type {
 import type { Tables } from "../../interfaces/tables.ts";
 import { Topics } from "../../interfaces/waiting.ts";
 import type { Wait } from "../../interfaces/waiting.ts";
+import { roughSizeOf } from "../../protocol/responses.ts";
 import { loadWhenOpen } from "../../tables/load-when-open.ts";
 import { memoryTables } from "../../tables/memory.ts";
-import { isPromise } from "../../util/promises.ts";
+import { isPromise, runSteps } from "../../util/promises.ts";
+import type { Steps } from "../../util/promises.ts";
 import {
   adviceFor,
   callsIn,
   decodeCommand,
+  EXCESSIVE,
   FOREIGN,
   FORMAT_VERSION,
+  keysAndWritesIn,
+  leasesIn,
+  screenCommand,
   senderOf,
   STORE_NAME,
 } from "../protocol/commands.ts";
-import type { CommandType, KvCommand, KvResult, ResultOf, Sender } from "../protocol/commands.ts";
+import type {
+  CommandType,
+  KeyItem,
+  KvCommand,
+  KvResult,
+  ResultOf,
+  Sender,
+} from "../protocol/commands.ts";
 import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
@@ -38,6 +52,8 @@ import { AGAIN } from "../protocol/machine-calls.ts";
 import type { MachineAnswer, MachineQuery, PackedGet, PackedValue } from "../protocol/queries.ts";
 import { INVALID, LOST, OK } from "../protocol/results.ts";
 import type { KvOperationResult } from "../protocol/results.ts";
+import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
+import type { TransactionOperation } from "../protocol/transactions.ts";
 import { Deadlines } from "./deadlines.ts";
 import { Format } from "./format.ts";
 import { JobAnswers, topicOfDeadLetters } from "./jobs/answers.ts";
@@ -50,7 +66,9 @@ import { Leases } from "./leases.ts";
 import { Locks } from "./locks.ts";
 import type { Handlers, Moment } from "./moment.ts";
 import { OverdueReads } from "./overdue-reads.ts";
+import { Scans } from "./scans.ts";
 import { executeEffects, executeForJob, executeTransaction } from "./transactions.ts";
+import type { TransactionState } from "./transactions.ts";
 import { UndoableTables } from "./undoable-tables.ts";
 import { Watches } from "./watch/watches.ts";
 
@@ -59,6 +77,11 @@ const MAX_IDLE_MS = 60_000;
 
 /** Number of things that expire before the event loop handles other events. */
 const EXPIRED_PER_TURN = 500;
+
+/** The text is replicated as the reason of a failed job. */
+const FOREIGN_LEASE = "an application may not give a key the lease of another client";
+
+type Obstacle = typeof FOREIGN | typeof EXCESSIVE;
 
 const NOTHING: MachineAnswer = { type: "get", found: undefined };
 
@@ -97,6 +120,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   readonly #locks: Locks;
   readonly #keys: Keys;
   readonly #expiries: Expiries;
+  readonly #scans: Scans;
   readonly #overdueReads: OverdueReads;
   readonly #jobs: Jobs;
   readonly #jobAnswers: JobAnswers;
@@ -122,14 +146,15 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#clock = clock;
     const topics = this.#topics;
     this.#watches = new Watches(clock, watchHistoryBytes);
-    this.#tables = new UndoableTables(tables);
+    this.#tables = new UndoableTables(tables, clock);
     this.#format = new Format(this.#tables, formatVersion);
     this.#deadlines = new Deadlines(this.#tables);
     this.#leases = new Leases(this.#tables, this.#deadlines);
     this.#locks = new Locks(this.#tables, this.#leases, (id) => topics.notify(topicOf(id)));
     this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases);
     this.#expiries = this.#keys.expiries;
-    this.#overdueReads = new OverdueReads(this.#expiries, clock);
+    this.#scans = new Scans(clock);
+    this.#overdueReads = new OverdueReads(this.#expiries, this.#scans, clock);
     this.#jobs = new Jobs(
       this.#tables,
       { deadlines: this.#deadlines, leases: this.#leases },
@@ -147,17 +172,43 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.formatVersion = formatVersion;
   }
 
-  /** Returns a promise only if something expires, because the records that are due must be found. */
   apply(commands: readonly AppliedCommand[]): readonly KvResult[] | Promise<readonly KvResult[]> {
-    const results: KvResult[] = [];
-    for (const command of commands) {
-      const result = this.#applyCommand(command);
-      if (isPromise(result)) return this.#applyRest(commands, results, result);
-      results.push(result);
-      this.#reportChanges();
+    let at = 0;
+    return this.applyEach(() => commands[at++]);
+  }
+
+  /**
+   * Applies the commands that `next` returns, until there are no more, or their results and records have `maxBytes`. Returns a promise only if
+   * a command must search the tables or touches very much.
+   */
+  applyEach(
+    next: () => AppliedCommand | undefined,
+    maxBytes: number = Infinity,
+  ): readonly KvResult[] | Promise<readonly KvResult[]> {
+    return runSteps(this.#applyAll(next, maxBytes));
+  }
+
+  /**
+   * Throws if a command must not enter the log. While the format version is 1, `apply` accepts commands that harm members of version 0.2.0, so the
+   * leader refuses them instead. It judges by its present state.
+   */
+  checkCommand(payload: Uint8Array): void {
+    const command = screenCommand(payload);
+    if (command === undefined || this.#format.version > 1) return;
+    // A worker reports these two codes as the failure of a job.
+    const code = command.type === "finish" ? "RAFT_INVALID_COMMAND" : "RAFT_FORBIDDEN";
+    const obstacle = this.#obstacleOrNone(command, senderOf(payload));
+    if (obstacle === FOREIGN) throw rejection(code, FOREIGN_LEASE);
+    if (obstacle === EXCESSIVE) throw rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH);
+  }
+
+  #obstacleOrNone(command: KvCommand, sender: Sender | undefined): Obstacle | undefined {
+    try {
+      return this.#obstacleTo(keysAndWritesIn(command), sender);
+    } catch {
+      // The state is closed or damaged. That says nothing about the command, and the node finds it out by itself.
+      return undefined;
     }
-    this.#onApplied(commands);
-    return results;
   }
 
   /**
@@ -226,13 +277,13 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
         return found === undefined ? [] : [found.value, found.index];
       }
       case "range":
-        return this.#keys.range(query);
+        return this.#scans.run(() => this.#keys.range(query));
       case "visit":
         return query.visit(this.#keys) ?? NOTHING;
       case "leases":
-        return this.#leases.list(query);
+        return this.#scans.run(() => this.#leases.list(query));
       case "locks":
-        return this.#listLocks(query);
+        return this.#scans.run(() => this.#listLocks(query));
       case "request":
         return this.#stateOf(query);
       case "changes":
@@ -240,9 +291,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       case "worker":
         return this.#attendance.screen(query, this.#jobAnswers.newsFor(query));
       case "schedules":
-        return this.#listSchedules(query);
-      default:
+        return this.#scans.run(() => this.#listSchedules(query));
+      case "job":
         return this.#jobAnswers.answer(query, () => this.#timeNow());
+      default:
+        return this.#scans.run(() => this.#jobAnswers.answer(query, () => this.#timeNow()));
     }
   }
 
@@ -272,29 +325,35 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     await this.#jobs.warnings.load();
   }
 
-  /** Waits for the result of a command, and applies those after it. `results` are those of the commands before it. */
-  async #applyRest(
-    commands: readonly AppliedCommand[],
-    results: KvResult[],
-    current: PromiseLike<KvResult>,
-  ): Promise<readonly KvResult[]> {
-    results.push(await current);
-    this.#reportChanges();
-    for (const command of commands.slice(results.length)) {
-      const result = this.#applyCommand(command);
-      results.push(isPromise(result) ? await result : result);
+  *#applyAll(next: () => AppliedCommand | undefined, maxBytes: number): Steps<KvResult[]> {
+    const tables = this.#tables;
+    const results: KvResult[] = [];
+    const add = (result: KvResult): void => {
+      results.push(result);
+      if (result !== OK) limit -= roughSizeOf(result);
       this.#reportChanges();
+    };
+    let limit = tables.usedBytes + maxBytes;
+    let last: AppliedCommand | undefined;
+    tables.begin();
+    for (let command = next(); command !== undefined; command = next()) {
+      last = command;
+      const result = this.#applyCommand(command);
+      if (isPromise(result)) yield result.then(add);
+      else add(result);
+      const pause = tables.makeRoom();
+      if (pause !== undefined) yield pause;
+      if (tables.usedBytes >= limit) break;
     }
-    this.#onApplied(commands);
+    if (last !== undefined) this.#onApplied(last);
     return results;
   }
 
   /** Ends a batch of commands. Tells the clients that wait for a change. */
-  #onApplied(commands: readonly AppliedCommand[]): void {
+  #onApplied(last: AppliedCommand): void {
     this.#tables.save();
     this.#known = { time: this.#time, at: this.#clock.now() };
-    const last = commands.at(-1);
-    if (last !== undefined) this.#watches.onApplied(last.index);
+    this.#watches.onApplied(last.index);
   }
 
   /** Passes on what has changed. Must be called after each command, because all values of a large key would otherwise fill the memory. */
@@ -316,6 +375,12 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     const command = decodeCommand(entry.payload, this.#format.version);
     if (command === undefined) return INVALID;
     this.#sender = senderOf(entry.payload);
+    // Each job of a `finish` is refused on its own.
+    const isChecked = this.#format.version > 1 && command.type !== "finish";
+    const obstacle = isChecked
+      ? this.#obstacleTo(keysAndWritesIn(command), this.#sender)
+      : undefined;
+    if (obstacle !== undefined) return obstacle;
     const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
     if (lease === undefined) return this.#handle(command, entry);
     if (this.#sender?.isOperator !== true) return FOREIGN;
@@ -327,8 +392,30 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   #handle(command: KvCommand, entry: AppliedCommand): KvResult | Promise<KvResult> {
     const result = handle(this.#handlers, command.type, command, entry);
     if (isPromise(result)) return this.#assignAfter(result, entry);
-    this.#jobs.assign(entry);
-    return result;
+    const assigning = this.#jobs.assign(entry);
+    return assigning === undefined ? result : assigning.then(() => result);
+  }
+
+  /** Returns the result of conditions and operations that must not be executed. They name the lease of another application, or touch too much. */
+  #obstacleTo(items: readonly KeyItem[], sender: Sender | undefined): Obstacle | undefined {
+    if (items.length === 0) return undefined;
+    const isForeign = (lease: LogIndex): boolean =>
+      sender?.isOperator === false && this.#leases.isForeign(lease, sender);
+    if (leasesIn(items).some(isForeign)) return FOREIGN;
+    return this.#keys.areTooLarge(items) ? EXCESSIVE : undefined;
+  }
+
+  /** Executes the operations of a job. If they are refused, returns the reason. */
+  *#executeForJob(
+    operations: readonly TransactionOperation[],
+    moment: Moment,
+    state: TransactionState,
+  ): Steps<string | undefined> {
+    const obstacle = this.#format.version > 1 && this.#obstacleTo(operations, this.#sender);
+    if (obstacle) return obstacle === FOREIGN ? FOREIGN_LEASE : TOUCHES_TOO_MUCH;
+    // If these operations are undone, all changes that were not reported are forgotten, also those of earlier jobs in the command.
+    this.#reportChanges();
+    return yield* executeForJob(operations, moment, state);
   }
 
   #foreignLeaseIn(command: KvCommand, sender: Sender): LogIndex | undefined {
@@ -338,7 +425,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
 
   async #assignAfter(result: PromiseLike<KvResult>, moment: Moment): Promise<KvResult> {
     await result;
-    this.#jobs.assign(moment);
+    await this.#jobs.assign(moment);
     return result;
   }
 
@@ -361,9 +448,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       append: operate,
       increment: operate,
       "compare-and-set": operate,
-      transaction: (command, moment) => executeTransaction(command, moment, state),
+      transaction: (command, moment) => runSteps(executeTransaction(command, moment, state)),
       call: () => AGAIN,
-      effects: (command, moment) => executeEffects(command, moment, state),
+      effects: (command, moment) => runSteps(executeEffects(command, moment, state)),
       "grant-lease": (command, moment) => {
         this.#leases.grant(command, moment, this.#sender);
         return OK;
@@ -385,11 +472,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
         this.#locks.release(command, moment);
         return OK;
       },
-      ...this.#jobs.handlers((operations, moment) => {
-        // If these operations are undone, all changes that were not reported are forgotten, also those of earlier jobs in the command.
-        this.#reportChanges();
-        return executeForJob(operations, moment, state);
-      }),
+      ...this.#jobs.handlers((operations, moment) =>
+        this.#executeForJob(operations, moment, state),
+      ),
       "set-schedule": (command, moment) => this.#schedules.set(command, moment),
       "delete-schedule": ({ name }) => this.#schedules.delete(name),
       clock: (command, moment) => this.#schedules.execute(command, moment, () => this.#onExpired()),
@@ -425,27 +510,29 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       else this.#jobs.onDeadline({ kind, id }, moment);
       await this.#onExpired();
     }
-    for await (const due of this.#jobs.finished.deadlines.takeDue(moment.time))
+    for await (const due of this.#jobs.finished.deadlines.takeDue(moment.time)) {
       this.#jobs.onDeadline(due, moment);
+      await this.#onExpired();
+    }
     for await (const { id } of this.#expiries.ends.takeDue(wallTime)) {
       this.#keys.expire(id, moment);
       await this.#onExpired();
     }
     this.#overdueReads.wake();
-    this.#assignReleased(moment);
+    await this.#assignReleased(moment);
     this.#reportChanges();
   }
 
   /** Gives the locks and jobs of leases that have ended to other clients. */
-  #assignReleased(moment: Moment): void {
-    this.#locks.grantReleased(moment);
-    this.#jobs.assign(moment);
+  async #assignReleased(moment: Moment): Promise<void> {
+    await this.#locks.grantReleased(moment);
+    await this.#jobs.assign(moment);
   }
 
   async #endLeaseNow(lease: LogIndex, moment: Moment): Promise<ResultOf<"end-lease">> {
     this.#expired = 0;
     await this.#endLease(lease, moment);
-    this.#assignReleased(moment);
+    await this.#assignReleased(moment);
     return OK;
   }
 
@@ -453,10 +540,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   async #endLease(lease: LogIndex, moment: Moment): Promise<void> {
     const holder = this.#leases.get(lease);
     if (holder === undefined) return;
-    for (const { kind, reference } of await this.#leases.end(lease)) {
+    for await (const { kind, reference } of this.#leases.end(lease)) {
       if (kind === "key") this.#keys.expire(reference, moment);
       else if (kind === "lock") this.#locks.removeReference(lease, reference);
-      else this.#jobs.loseWorker({ lease, request: Number(reference) }, holder, moment);
+      else await this.#jobs.loseWorker({ lease, request: Number(reference) }, holder, moment);
       await this.#onExpired();
     }
   }
@@ -464,7 +551,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   /** Lets the event loop handle other events from time to time, because very many things can expire at the same moment. */
   #onExpired(): Promise<void> | undefined {
     this.#expired += 1;
-    if (this.#expired % EXPIRED_PER_TURN !== 0) return undefined;
+    if (this.#expired % EXPIRED_PER_TURN !== 0) return this.#tables.makeRoom();
     this.#reportChanges();
     return new Promise((resolve) => this.#clock.defer(resolve));
   }

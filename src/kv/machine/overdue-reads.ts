@@ -7,6 +7,7 @@ import type { Clock, Timer } from "../../interfaces/clock.ts";
 import type { AgreedTime } from "../../interfaces/state-machine.ts";
 import { Wait } from "../../interfaces/waiting.ts";
 import type { Expiries } from "./keys.ts";
+import type { Scans } from "./scans.ts";
 
 /** A read that waits looks again after this number of milliseconds, because the clock may have been wrong. */
 const RECHECK_MS = 100;
@@ -18,12 +19,14 @@ export type ReadKeys =
 
 export class OverdueReads {
   readonly #expiries: Expiries;
+  readonly #scans: Scans;
   readonly #clock: Clock;
   /** The reads that wait, each with the function that looks again. */
   readonly #waiting = new Map<Wait, () => unknown>();
   #timer: Timer | undefined;
 
-  constructor(expiries: Expiries, clock: Clock) {
+  constructor(expiries: Expiries, scans: Scans, clock: Clock) {
+    this.#scans = scans;
     this.#expiries = expiries;
     this.#clock = clock;
   }
@@ -44,8 +47,8 @@ export class OverdueReads {
     if ("key" in keys) return this.#expiries.isOverdue(keys.key, time) ? later() : answer();
     const { start = "", end } = keys;
     const isRead = (key: string): boolean => key >= start && (end === undefined || key < end);
-    return this.#expiries.hasOverdue(isRead, time).then((isFound) => {
-      if (isFound) return later();
+    return this.#scans.run(async () => {
+      if (await this.#expiries.hasOverdue(isRead, time)) return later();
       // A command may be half applied now.
       const wait = new Wait(() => undefined);
       wait.wake(answer);

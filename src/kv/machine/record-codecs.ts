@@ -3,12 +3,14 @@
 import { decode, detached, encode } from "../../codec/msgpack.ts";
 import type { LogIndex } from "../../core/types.ts";
 import type { ValueCodec } from "../../interfaces/tables.ts";
+import { roughSizeOf } from "../../protocol/responses.ts";
 import type { VersionedValue } from "../protocol/results.ts";
+import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
 /** Returns the codec of a table whose records are plain data, with the names of their fields. */
 export function plainCodec<Value>(): ValueCodec<Value> {
-  return { encode, decode: (bytes) => detached(decode(bytes) as Value) };
+  return { encode, decode: (bytes) => detached(decode(bytes) as Value), sizeOf: roughSizeOf };
 }
 
 /** Leaves out the names of the fields, because a store can have very many keys. */
@@ -18,10 +20,17 @@ export const versionedValueCodec: ValueCodec<VersionedValue> = {
     const [value, index] = detached(decode(bytes) as [StoredValue, LogIndex]);
     return { value, index };
   },
+  sizeOf: ({ value }) => lengthOf(value),
 };
 
 /** For records that have a key, but no value. */
 export const keyOnlyCodec: ValueCodec<true> = {
   encode: () => new Uint8Array(0),
   decode: () => true,
+};
+
+export const bytesCodec: ValueCodec<Uint8Array> = {
+  encode: (bytes) => bytes,
+  decode: (bytes) => bytes,
+  sizeOf: ({ length }) => length,
 };

@@ -2,6 +2,7 @@
 
 import { detached } from "../../codec/msgpack.ts";
 import { format } from "../../util/check-options.ts";
+import type { Steps } from "../../util/promises.ts";
 import type { KvCommand } from "../protocol/commands.ts";
 import {
   fullQueueText,
@@ -41,14 +42,14 @@ interface Executed {
   readonly cause: OperationResult | undefined;
 }
 
-export function executeTransaction(
+export function* executeTransaction(
   command: TransactionCommand,
   moment: Moment,
   state: TransactionState,
-): TransactionResult {
-  const conflict = conflictIn(command.when, state.keys);
+): Steps<TransactionResult> {
+  const conflict = yield* conflictIn(command.when, state);
   const branch = conflict === undefined ? "then" : "else";
-  const { results, cause } = executeAll(command[branch], moment, state);
+  const { results, cause } = yield* executeAll(command[branch], moment, state);
   if (cause !== undefined) return { status: "aborted", branch, failedAt: results.length, cause };
   return conflict === undefined
     ? { status: "committed", results }
@@ -56,13 +57,16 @@ export function executeTransaction(
 }
 
 /** Executes the effects of a command of a machine. Its result or its error counts only if its reads are current, too. */
-export function executeEffects(
+export function* executeEffects(
   { reads, operations, outcome }: KvCommand<"effects">,
   moment: Moment,
   state: TransactionState,
-): CallResult {
-  if (!reads.every((read) => isCurrent(read, state.keys.get(read.key)?.value))) return AGAIN;
-  const { results, cause } = executeAll(operations, moment, state);
+): Steps<CallResult> {
+  for (const read of reads) {
+    if (!isCurrent(read, state.keys.get(read.key)?.value)) return AGAIN;
+    yield state.tables.makeRoom();
+  }
+  const { results, cause } = yield* executeAll(operations, moment, state);
   const refused = cause && operations[results.length];
   if (cause === undefined || refused === undefined)
     return { status: "ended", outcome: detached(outcome) };
@@ -71,12 +75,12 @@ export function executeEffects(
 }
 
 /** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
-export function executeForJob(
+export function* executeForJob(
   operations: readonly TransactionOperation[],
   moment: Moment,
   state: TransactionState,
-): string | undefined {
-  const { results, cause } = executeAll(operations, moment, state);
+): Steps<string | undefined> {
+  const { results, cause } = yield* executeAll(operations, moment, state);
   const operation = cause && operations[results.length];
   return cause && operation && refusalOf(operation, cause);
 }
@@ -100,16 +104,16 @@ const PROBLEMS: Readonly<Record<string, string>> = {
 };
 
 /** Executes operations in order. If one fails, undoes all of them. */
-function executeAll(
+function* executeAll(
   operations: readonly TransactionOperation[],
   moment: Moment,
   { keys, jobs, tables }: TransactionState,
-): Executed {
+): Steps<Executed> {
   const results: OperationResult[] = [];
   let cause: OperationResult | undefined;
   let answerBytes = 0;
   const copies = { jobs: 0, length: 0 };
-  const execute = (): boolean => {
+  const execute = function* (): Steps<boolean> {
     for (const operation of operations) {
       if (operation.type === "publish") {
         // The size of a command does not limit its work, because each message is copied to up to 100 queues.
@@ -129,23 +133,25 @@ function executeAll(
       else if (answerBytes > MAX_ANSWER_BYTES) cause = TOO_LARGE;
       if (cause !== undefined) return false;
       results.push(result);
+      yield tables.makeRoom();
     }
     return true;
   };
   // A single operation changes nothing if it fails.
-  if (operations.length === 1) execute();
-  else tables.attempt(execute);
+  if (operations.length <= 1) yield* execute();
+  else yield* tables.attempt(execute());
   return { results, cause };
 }
 
 /** Returns the first condition that does not hold. */
-function conflictIn(
+function* conflictIn(
   when: readonly Condition[],
-  keys: Keys,
-): Pick<KvConflict, "failedAt" | "current"> | undefined {
+  { keys, tables }: TransactionState,
+): Steps<Pick<KvConflict, "failedAt" | "current"> | undefined> {
   for (const [failedAt, { key, expected }] of when.entries()) {
     const current = keys.get(key);
     if (!meets(expected, current)) return { failedAt, current };
+    yield tables.makeRoom();
   }
   return undefined;
 }

@@ -1,19 +1,45 @@
 /**
- * Tables whose latest changes can be undone. A transaction changes the records directly, in any number of tables. If one of its
- * operations fails, all of its changes are undone.
+ * Tables whose latest changes can be undone, and that keep the memory of a command within bounds. A transaction changes the records directly, in
+ * any number of tables. If one of its operations fails, all of its changes are undone.
+ *
+ * A command can touch any number of records, for example if they expire. So each loop over records calls `makeRoom`. Members can differ in when
+ * it pauses, so no result may depend on that.
  */
 
+import type { Clock } from "../../interfaces/clock.ts";
 import type { DurableState } from "../../interfaces/state-machine.ts";
 import type { KeyRange, Table, Tables, ValueCodec } from "../../interfaces/tables.ts";
+import { splitPath } from "../../tables/records.ts";
+import type { Steps } from "../../util/promises.ts";
+import { Agenda } from "./agenda.ts";
+import { bytesCodec, keyOnlyCodec } from "./record-codecs.ts";
+
+/** A command pauses after it has read or changed so many bytes. */
+const BYTES_PER_TURN = 4 * 2 ** 20;
+
+/** Maximum number of drafts, because their size is only counted when they are saved. */
+const MAX_DRAFTS = 256;
 
 export class UndoableTables implements Tables {
   readonly #tables: Tables;
-  readonly #log = new UndoLog();
+  readonly #clock: Pick<Clock, "defer">;
+  readonly #log: UndoLog;
   readonly #drafts: Pick<Drafts<object>, "save" | "discard">[] = [];
+  /** Number of drafts of all tables. */
+  readonly #open = { count: 0 };
   readonly #afterUndo: (() => void)[] = [];
+  /** The value of `usedBytes` when the event loop has last handled other events. */
+  #usedAtTurn = 0;
 
-  constructor(tables: Tables) {
+  constructor(tables: Tables, clock: Pick<Clock, "defer">) {
     this.#tables = tables;
+    this.#clock = clock;
+    this.#log = new UndoLog(tables);
+  }
+
+  /** Total size in bytes of all records that were read from the disk or changed so far. It is 0 for tables in memory. */
+  get usedBytes(): number {
+    return this.#tables.memory?.usedBytes ?? 0;
   }
 
   get durable(): DurableState | undefined {
@@ -21,7 +47,7 @@ export class UndoableTables implements Tables {
   }
 
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value> {
-    return new UndoableTable(this.#tables.table(name, codec), this.#log);
+    return new UndoableTable(this.#log.add(name, codec), this.#log);
   }
 
   /** Returns a table whose records are changed in place until `save` is called. `copy` returns a copy of a record that can be changed. */
@@ -30,14 +56,37 @@ export class UndoableTables implements Tables {
     codec: ValueCodec<Value>,
     copy: (value: Value) => Value = (value) => ({ ...value }),
   ): Drafts<Value> {
-    const drafts = new Drafts(this.table(name, codec), copy);
+    const drafts = new Drafts(this.table(name, codec), copy, this.#open);
     this.#drafts.push(drafts);
     return drafts;
   }
 
+  /** Returns a set for names that a command must look at before it ends. `table` is the name of a table for those that do not fit into memory. */
+  agenda(table: string): Agenda {
+    return new Agenda(this.#tables.table(table, keyOnlyCodec));
+  }
+
+  /** Must be called at the start of each batch. */
+  begin(): void {
+    this.#usedAtTurn = this.usedBytes;
+  }
+
   /** Writes all drafts to their tables. Must be called at the end of each batch. */
   save(): void {
-    for (const drafts of this.#drafts) drafts.save();
+    if (this.#open.count > 0) for (const drafts of this.#drafts) drafts.save();
+    this.#open.count = 0;
+  }
+
+  /** Frees memory if necessary, and then returns a promise for which the caller must wait. The caller must hold no draft, because they may be saved. */
+  makeRoom(): Promise<void> | undefined {
+    if (this.#open.count > MAX_DRAFTS) this.save();
+    const { memory } = this.#tables;
+    if (memory === undefined) return undefined;
+    if (!memory.isFull && memory.usedBytes - this.#usedAtTurn < BYTES_PER_TURN) return undefined;
+    this.save();
+    this.#log.moveToTable();
+    this.begin();
+    return memory.isFull ? memory.spill() : new Promise((resolve) => this.#clock.defer(resolve));
   }
 
   /** Calls a function after each attempt that was undone. It must correct what its owner knows about the tables. */
@@ -53,48 +102,104 @@ export class UndoableTables implements Tables {
     return this.#tables.restore(chunks);
   }
 
-  /** Calls a function that changes the tables. If it returns false, undoes its changes. No draft may be open before the call. */
-  attempt(change: () => boolean): void {
+  /** Runs steps that change the tables. If they return false, undoes their changes. The caller must hold no draft. */
+  *attempt(change: Steps<boolean>): Steps {
     this.save();
-    if (this.#log.attempt(change)) return;
-    for (const drafts of this.#drafts) drafts.discard();
-    for (const reload of this.#afterUndo) reload();
+    this.#log.begin();
+    const isDone = yield* change;
+    if (!isDone) for (const drafts of this.#drafts) drafts.discard();
+    yield this.#log.end(isDone, () => this.makeRoom());
+    if (!isDone) for (const reload of this.#afterUndo) reload();
   }
 }
 
-/** The changes of the attempt that is running. */
-class UndoLog {
-  /** For each changed record of each table, the function that restores it. `undefined` if there is no attempt. */
-  #steps: Map<object, Map<string, () => void>> | undefined;
+/** A table, with all that is needed to restore one of its records from bytes. */
+interface NamedTable<Value = unknown> {
+  readonly name: string;
+  readonly codec: ValueCodec<Value>;
+  readonly table: Table<Value>;
+}
 
-  /** Returns the result of `change`. */
-  attempt(change: () => boolean): boolean {
-    const steps = new Map<object, Map<string, () => void>>();
-    this.#steps = steps;
-    const isDone = change();
-    this.#steps = undefined;
-    if (isDone) return true;
-    for (const ofTable of steps.values()) for (const restore of ofTable.values()) restore();
-    return false;
+/** The values that records had before the attempt that is running. */
+class UndoLog {
+  readonly #tables: Tables;
+  readonly #byName = new Map<string, NamedTable>();
+  /** The former values for each table. `undefined` if there is no attempt. */
+  #former: Map<NamedTable, Map<string, unknown>> | undefined;
+  /** Takes the former values of a large attempt, by table and key: the byte 1 and the record, or nothing. It is empty between two commands. */
+  readonly #moved: Table<Uint8Array>;
+  #hasMoved = false;
+
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.#moved = tables.table("undo", bytesCodec);
+  }
+
+  add<Value>(name: string, codec: ValueCodec<Value>): NamedTable<Value> {
+    const added = { name, codec, table: this.#tables.table(name, codec) };
+    this.#byName.set(name, added);
+    return added;
+  }
+
+  begin(): void {
+    this.#former = new Map();
   }
 
   /** Notes a record that is about to be changed. Keeps only its first value, because a thousand large ones would fill the memory. */
-  note<Value>(table: Table<Value>, key: string): void {
-    if (this.#steps === undefined) return;
-    const steps = this.#steps.get(table) ?? new Map<string, () => void>();
-    if (steps.has(key)) return;
-    this.#steps.set(table, steps);
-    const before = table.get(key);
-    steps.set(key, () => (before === undefined ? table.delete(key) : table.set(key, before)));
+  note(named: NamedTable, key: string): void {
+    if (this.#former === undefined) return;
+    const values = this.#former.get(named) ?? new Map<string, unknown>();
+    if (values.has(key)) return;
+    this.#former.set(named, values.set(key, named.table.get(key)));
+  }
+
+  /** Moves the former values to a table, which can take them to the disk. */
+  moveToTable(): void {
+    for (const [{ name, codec }, values] of this.#former ?? []) {
+      for (const [key, value] of values) {
+        if (this.#moved.get(`${name}/${key}`) !== undefined) continue;
+        const parts = value === undefined ? [] : [Uint8Array.of(1), codec.encode(value)];
+        this.#moved.set(`${name}/${key}`, Buffer.concat(parts));
+        this.#hasMoved = true;
+      }
+    }
+    this.#former?.clear();
+  }
+
+  /** Ends the attempt. Unless it is done, restores the former values. */
+  end(isDone: boolean, makeRoom: () => Promise<void> | undefined): Promise<void> | undefined {
+    for (const [{ table }, values] of isDone ? [] : (this.#former ?? []))
+      for (const [key, value] of values) restore(table, key, value);
+    this.#former = undefined;
+    return this.#hasMoved ? this.#emptyTable(isDone, makeRoom) : undefined;
+  }
+
+  async #emptyTable(isDone: boolean, makeRoom: () => Promise<void> | undefined): Promise<void> {
+    this.#hasMoved = false;
+    for await (const [path, bytes] of this.#moved.range()) {
+      const [name, key] = splitPath(path);
+      const { table, codec } = this.#byName.get(name) as NamedTable;
+      if (!isDone)
+        restore(table, key, bytes.length === 0 ? undefined : codec.decode(bytes.subarray(1)));
+      this.#moved.delete(path);
+      await makeRoom();
+    }
   }
 }
 
+function restore(table: Table<unknown>, key: string, value: unknown): void {
+  if (value === undefined) table.delete(key);
+  else table.set(key, value);
+}
+
 class UndoableTable<Value> implements Table<Value> {
+  readonly #named: NamedTable<Value>;
   readonly #table: Table<Value>;
   readonly #log: UndoLog;
 
-  constructor(table: Table<Value>, log: UndoLog) {
-    this.#table = table;
+  constructor(named: NamedTable<Value>, log: UndoLog) {
+    this.#named = named;
+    this.#table = named.table;
     this.#log = log;
   }
 
@@ -103,12 +208,12 @@ class UndoableTable<Value> implements Table<Value> {
   }
 
   set(key: string, value: Value): void {
-    this.#log.note(this.#table, key);
+    this.#log.note(this.#named, key);
     this.#table.set(key, value);
   }
 
   delete(key: string): void {
-    this.#log.note(this.#table, key);
+    this.#log.note(this.#named, key);
     this.#table.delete(key);
   }
 
@@ -130,8 +235,11 @@ export class Drafts<Value extends object> {
   readonly #copy: (value: Value) => Value;
   /** The records that have changed since they were last saved. `undefined` if a record was deleted. */
   readonly #drafts = new Map<string, Value | undefined>();
+  readonly #open: { count: number };
 
-  constructor(table: Table<Value>, copy: (value: Value) => Value) {
+  /** `open` counts the drafts of all tables. */
+  constructor(table: Table<Value>, copy: (value: Value) => Value, open: { count: number }) {
+    this.#open = open;
     this.#table = table;
     this.#copy = copy;
   }
@@ -149,7 +257,7 @@ export class Drafts<Value extends object> {
     const saved = this.#table.get(key);
     if (saved === undefined) return undefined;
     const opened = this.#copy(saved);
-    this.#drafts.set(key, opened);
+    this.#set(key, opened);
     return opened;
   }
 
@@ -167,11 +275,16 @@ export class Drafts<Value extends object> {
   add(key: string, value: Value): void {
     // If the record was deleted since they were last saved, the table still has it.
     if (!this.#drafts.has(key)) this.#table.noteMissing?.(key);
-    this.#drafts.set(key, value);
+    this.#set(key, value);
   }
 
   delete(key: string): void {
-    this.#drafts.set(key, undefined);
+    this.#set(key, undefined);
+  }
+
+  #set(key: string, draft: Value | undefined): void {
+    this.#drafts.set(key, draft);
+    this.#open.count += 1;
   }
 
   /** Iterates over the records as they were last saved. */

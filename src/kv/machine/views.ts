@@ -1,18 +1,25 @@
 /** Views that show the keys of a machine as they were at one log index. While a view is open, it keeps the former value of each key that changes. */
 
 import { isStackOverflow, rejection } from "../../errors.ts";
-import type { Table } from "../../interfaces/tables.ts";
+import type { KeyRange, Table } from "../../interfaces/tables.ts";
 import type { RangeQuery } from "../protocol/keys.ts";
 import type { VersionedValue } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
-/** Maximum length of the former keys and values of a view, and of those in a range, in bytes or characters. */
+/** Maximum length of the former keys and values of a view, in bytes or characters. */
 const MAX_LENGTH = 16 * 2 ** 20;
+
+/** The same for all views together. They share the values, but each needs some memory for each key. */
+const MAX_LENGTH_OF_ALL = 2 * MAX_LENGTH;
+const KEPT_KEY_LENGTH = 48;
 
 export class Views {
   readonly #table: Table<VersionedValue>;
-  readonly #open = new Set<View>();
+  /** The open views, the oldest first. Each has the value of `#keptLength` from its start. */
+  readonly #open = new Map<View, number>();
+  /** Total length of all that views have kept so far. */
+  #keptLength = 0;
   /** The last view of each machine. Queries share it until a key changes. */
   readonly #latest = new Map<string, View>();
 
@@ -26,7 +33,7 @@ export class Views {
     if (view === undefined || !this.#open.has(view) || !view.isCurrent) {
       const created: View = new View(this.#table, `${machine}/`, () => this.#open.delete(created));
       view = created;
-      this.#open.add(view);
+      this.#open.set(view, this.#keptLength);
       this.#latest.set(machine, view);
     }
     view.readers += 1;
@@ -35,12 +42,24 @@ export class Views {
 
   /** Must be called before a key is changed. */
   keep(key: string): void {
-    if (this.#open.size > 0) for (const view of this.#open) view.keep(key);
+    if (this.#open.size === 0) return;
+    const views = [...this.#open.keys()].filter((view) => view.needs(key));
+    if (views.length === 0) return;
+    const value = this.#table.get(key)?.value;
+    const length = key.length + (value === undefined ? 0 : lengthOf(value));
+    for (const view of views) view.keep(key, value, length);
+    this.#keptLength += length + views.length * KEPT_KEY_LENGTH;
+    for (const [view, start] of this.#open) {
+      if (this.#keptLength - start <= MAX_LENGTH_OF_ALL) return;
+      view.fail(
+        rejection("RAFT_OVERLOADED", "too much has changed while many queries were running"),
+      );
+    }
   }
 
   /** Must be called before the state is replaced. */
   outdate(): void {
-    for (const view of this.#open) view.isOutdated = true;
+    for (const view of this.#open.keys()) view.isOutdated = true;
     this.#open.clear();
   }
 }
@@ -68,6 +87,7 @@ export class View {
   }
 
   get(key: string): StoredValue | undefined {
+    if (this.failure !== undefined) throw this.failure.error;
     try {
       return this.#former.has(key) ? this.#former.get(key) : this.#table.get(key)?.value;
     } catch (error) {
@@ -76,23 +96,18 @@ export class View {
     }
   }
 
-  /** Rejects with `RAFT_TOO_LARGE` if the keys and values have more than 16 MiB. */
-  async range({ start, end, limit, reverse }: RangeQuery): Promise<[string, StoredValue][]> {
+  /** Calls `take` with each value and key that it has read. An error of `take` ends the range. */
+  async range(
+    { start, end, limit, reverse }: RangeQuery,
+    take: (value: StoredValue, key: string) => void,
+  ): Promise<[string, StoredValue][]> {
     const found = new Map<string, StoredValue>();
-    let length = 0;
-    try {
-      for await (const [key, { value }] of this.#table.range({ start, end, reverse })) {
-        if (this.#former.has(key)) continue;
-        found.set(key, value);
-        length += key.length + lengthOf(value);
-        if (found.size === limit || length > MAX_LENGTH) break;
-      }
-    } catch (error) {
-      if (!isStackOverflow(error)) this.failure ??= { error };
-      throw error;
+    for await (const [key, { value }] of this.#records({ start, end, reverse })) {
+      if (this.#former.has(key)) continue;
+      take(value, key);
+      if (found.set(key, value).size === limit) break;
     }
-    if (length > MAX_LENGTH)
-      throw rejection("RAFT_TOO_LARGE", "the range has more than 16 MiB: lower its limit");
+    if (this.failure !== undefined) throw this.failure.error;
     for (const [key, value] of this.#former) {
       const isInRange = key >= (start ?? "") && (end === undefined || key < end);
       if (value !== undefined && isInRange) found.set(key, value);
@@ -103,13 +118,32 @@ export class View {
       .slice(0, limit);
   }
 
-  keep(key: string): void {
-    if (!key.startsWith(this.#prefix) || this.#former.has(key)) return;
-    const value = this.#table.get(key)?.value;
+  async *#records(range: KeyRange): AsyncGenerator<readonly [string, VersionedValue]> {
+    try {
+      yield* this.#table.range(range);
+    } catch (error) {
+      if (!isStackOverflow(error)) this.failure ??= { error };
+      throw error;
+    }
+  }
+
+  /** Returns whether the view must keep the value of this key before it changes. */
+  needs(key: string): boolean {
+    return key.startsWith(this.#prefix) && !this.#former.has(key);
+  }
+
+  /** `length` is that of the key and the value. */
+  keep(key: string, value: StoredValue | undefined, length: number): void {
     this.#former.set(key, value);
-    this.#length += key.length + (value === undefined ? 0 : lengthOf(value));
-    if (this.#length <= MAX_LENGTH) return;
-    this.failure ??= { error: new Error("more than 16 MiB have changed while it was running") };
+    this.#length += length;
+    if (this.#length > MAX_LENGTH)
+      this.fail(new Error("more than 16 MiB have changed while it was running"));
+  }
+
+  /** Ends the view, and frees its memory. */
+  fail(error: Error): void {
+    this.failure ??= { error };
+    this.#former.clear();
     this.#onEnd();
   }
 

@@ -15,36 +15,41 @@
  * application or operator that has sent the command: `| kind | name length (16 bits) | name |`. See `../rights.ts`.
  *
  * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
- * contains an invalid command anyway, every member returns the result `invalid-command`.
+ * contains an invalid command anyway, every member returns the result `invalid-command`. From format version 2 on, a command is also invalid if
+ * it has unknown fields, invalid UTF-8 or extensions of MessagePack.
  */
 
-import { messageOf, rejection } from "../../errors.ts";
+import { isRaftError, isVerdict, messageOf, rejection } from "../../errors.ts";
 import type { FullDiskAdvice } from "../../interfaces/state-machine.ts";
 import { ByteReader, ByteWriter, readUint16 } from "../../codec/bytes.ts";
 import { integer, optional } from "../../util/check-options.ts";
-import { decode, encode, malformed } from "../../codec/msgpack.ts";
+import { encode, malformed } from "../../codec/msgpack.ts";
+import { readText, readValue } from "../../codec/msgpack-reader.ts";
+import type { Reading } from "../../codec/msgpack-reader.ts";
 import { arrayOf, pack, unpack, variants } from "../../codec/rules.ts";
 import { MAX_PACKED_CALLS } from "../../protocol/sessions.ts";
 import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
 import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { jobOperations } from "./job-operations.ts";
 import { jobCommands, writesOf } from "./jobs.ts";
 import { keyOperations } from "./keys.ts";
 import { leaseCommands } from "./leases.ts";
 import { lockCommands } from "./locks.ts";
 import { machineCommands } from "./machine-calls.ts";
+import { isDataText } from "./plain-data.ts";
 import type { Bare, OperationResult } from "./results.ts";
 import { scheduleCommands } from "./schedules.ts";
 import { transactionCommands } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
-import { isStoredText, keyFrom, valueFrom } from "./values.ts";
+import { isKey, isStoredText, keyFrom, lengthOf, MAX_VALUE_LENGTH, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
 /** The name of the state machine. It is in every data folder and every backup of the store, so it must never change. */
 export const STORE_NAME = "quorate/kv";
 
 /** The highest format version that this build supports. After a release, a new command needs the next one, and names it in `since`. */
-export const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 2;
 
 const { key: keyRule, value: valueRule } = keyOperations.put.fields;
 const plainPut = variants({ put: { key: keyRule, value: valueRule } });
@@ -100,6 +105,9 @@ export type ResultOf<Type extends CommandType> = ResultIn<typeof commands, Type>
 /** The result of a command of an application that names the lease of another client. The client gets an error instead. */
 export const FOREIGN = Object.freeze({ status: "foreign" } as const);
 
+/** The result of a command whose keys have values that are too large together. The client gets an error instead. */
+export const EXCESSIVE = Object.freeze({ status: "excessive" } as const);
+
 /** The result of an operator's command that has released something of another client. The leader logs it, and the client gets `OK`. */
 export interface Forced {
   readonly status: "ok";
@@ -107,7 +115,8 @@ export interface Forced {
 }
 
 /** The result of any command. */
-export type KvResult = ResultOf<CommandType> | OperationResult | typeof FOREIGN | Forced;
+export type KvResult =
+  ResultOf<CommandType> | OperationResult | typeof FOREIGN | typeof EXCESSIVE | Forced;
 
 /** The kinds of encoded commands. */
 const USUAL = 0;
@@ -133,6 +142,16 @@ const MAX_ORIGIN = 2 ** 50;
 
 const commandRule = commandIn(commands);
 
+const LENIENT: Reading = { isLenient: true };
+const STRICT: Reading = { isLenient: false };
+const SCREENING: Reading = {
+  isLenient: false,
+  onJson(text) {
+    if (text.length > MAX_VALUE_LENGTH || !isDataText(text))
+      throw invalidCommand(`a value must be JSON of at most ${MAX_VALUE_LENGTH} characters`);
+  },
+};
+
 /** Encodes a command. Throws `RAFT_INVALID_COMMAND` if it is invalid. */
 export function encodeCommand(given: KvCommand): Uint8Array {
   const [problem] = commandRule("the command", given);
@@ -153,21 +172,25 @@ export function encodeCommand(given: KvCommand): Uint8Array {
  * command can be views of `payload`.
  */
 export function decodeCommand(payload: Uint8Array, version: number): KvCommand | undefined {
-  const at = afterSender(payload, afterStamp(payload));
-  const bytes = at === 0 ? payload : payload.subarray(at);
-  const [kind] = bytes;
   try {
-    if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) {
-      const reader = new ByteReader(bytes);
-      const found = readFixed(reader, version);
-      return reader.isAtEnd ? found : undefined;
-    }
-    const found = unpack(commandRule, decode(bytes.subarray(1))) as KvCommand;
-    const isValid =
-      commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
-    return isValid && versionIn(commands, found) <= version ? found : undefined;
-  } catch {
-    return undefined;
+    return readCommand(payload, version, version < 2 ? LENIENT : STRICT);
+  } catch (error) {
+    if (isVerdict(error)) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Like `decodeCommand`, for a command that is not in the log yet. Throws `RAFT_INVALID_COMMAND` if the bytes could harm a member or a client of
+ * version 0.2.0: they exceed the limits of `readValue`, or the text of a value is not JSON.
+ */
+export function screenCommand(payload: Uint8Array): KvCommand | undefined {
+  try {
+    return readCommand(payload, FORMAT_VERSION, SCREENING);
+  } catch (error) {
+    // A newer client repeats a command that the members do not know yet.
+    if (isRaftError(error, "RAFT_BAD_FRAME")) return undefined;
+    throw error;
   }
 }
 
@@ -272,7 +295,7 @@ export function typeIn(payload: Uint8Array): string | undefined {
   if (kind === JOB_PACK) return "job-pack";
   if (kind === TEXT_PUT || kind === BYTES_PUT || kind === JSON_PUT || kind === NUMBER_PUT)
     return "put";
-  if (kind !== USUAL && kind !== CAN_WAIT && kind !== CALL) return undefined;
+  if (isFixed(payload)) return undefined;
   // The formats fixarray (1001xxxx) and fixstr (101xxxxx), whose last bits are the length.
   const head = payload[2] ?? 0;
   if ((payload[1] ?? 0) >> 4 !== 0b1001 || head >> 5 !== 0b101) return undefined;
@@ -280,6 +303,12 @@ export function typeIn(payload: Uint8Array): string | undefined {
   for (let at = 3; at < 3 + (head & 0b11111); at += 1)
     type += String.fromCharCode(payload[at] ?? 0);
   return /^[a-z-]+$/.test(type) ? type : undefined;
+}
+
+/** Returns whether an encoded command is not in MessagePack. Only plain puts and packs are valid then. */
+export function isFixed(bytes: Uint8Array): boolean {
+  const kind = bytes[0];
+  return kind !== USUAL && kind !== CAN_WAIT && kind !== CALL;
 }
 
 /** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */
@@ -295,6 +324,22 @@ export function isCall(bytes: Uint8Array | undefined): bytes is Uint8Array {
 /** Says whether a command goes on while a disk is full. */
 export function adviceFor(given: KvCommand): FullDiskAdvice {
   return adviceIn(commands, given);
+}
+
+/** An operation, a condition, or the read of a machine. */
+export type KeyItem = TransactionOperation | { readonly key: string };
+
+/** Returns the operations, conditions and reads within a command, or the command itself if it gives a key a lease. */
+export function keysAndWritesIn(given: KvCommand): readonly KeyItem[] {
+  if (given.type === "transaction") return [...given.when, ...operationsIn(given)];
+  if (given.type === "effects") return [...given.reads, ...given.operations];
+  const hasLease = "lease" in given && typeof given.lease === "object";
+  return hasLease ? [given as KeyItem] : operationsIn(given);
+}
+
+/** Returns the leases that these operations give to keys. */
+export function leasesIn(items: readonly KeyItem[]): readonly LogIndex[] {
+  return items.flatMap((item) => ("lease" in item ? (item.lease?.id ?? []) : []));
 }
 
 /** Returns the operations within a command. */
@@ -352,11 +397,28 @@ function kindOfPut(value: StoredValue): number {
   return value instanceof Uint8Array ? BYTES_PUT : JSON_PUT;
 }
 
-/** Reads a command that is not in MessagePack. */
-function readFixed(reader: ByteReader, version: number): KvCommand {
-  if (reader.next === PACK) return { type: "pack", puts: readPack(reader, () => readPut(reader)) };
-  if (reader.next !== JOB_PACK) return readPut(reader);
-  return { type: "job-pack", jobs: readPack(reader, () => readJob(reader, version)) };
+/** Throws `RAFT_BAD_FRAME` or `RAFT_INVALID_COMMAND` if the command is invalid. */
+function readCommand(payload: Uint8Array, version: number, reading: Reading): KvCommand {
+  const at = afterSender(payload, afterStamp(payload));
+  const bytes = at === 0 ? payload : payload.subarray(at);
+  if (isFixed(bytes)) {
+    const reader = new ByteReader(bytes);
+    const found = readFixed(reader, version, reading);
+    if (reader.isAtEnd) return found;
+  } else {
+    const found = unpack(commandRule, readValue(bytes.subarray(1), reading)) as KvCommand;
+    const isValid =
+      commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
+    if (isValid && versionIn(commands, found) <= version) return found;
+  }
+  throw malformed("command");
+}
+
+function readFixed(reader: ByteReader, version: number, reading: Reading): KvCommand {
+  if (reader.next === PACK)
+    return { type: "pack", puts: readPack(reader, () => readPut(reader, reading)) };
+  if (reader.next !== JOB_PACK) return readPut(reader, reading);
+  return { type: "job-pack", jobs: readPack(reader, () => readJob(reader, version, reading)) };
 }
 
 function readPack<Item>(reader: ByteReader, readItem: () => Item): readonly Item[] {
@@ -368,25 +430,36 @@ function readPack<Item>(reader: ByteReader, readItem: () => Item): readonly Item
   return items;
 }
 
-function readJob(reader: ByteReader, version: number): KvCommand<"enqueue"> | undefined {
+function readJob(
+  reader: ByteReader,
+  version: number,
+  reading: Reading,
+): KvCommand<"enqueue"> | undefined {
   const bytes = reader.bytes(reader.uint32());
   if (bytes.length === 0) return undefined;
-  const job = bytes[0] === USUAL ? decodeCommand(bytes, version) : undefined;
+  const job = bytes[0] === USUAL ? readCommand(bytes, version, reading) : undefined;
   if (job?.type !== "enqueue") throw malformed("pack");
   return job;
 }
 
-function readPut(reader: ByteReader): KvCommand<"put"> {
+function readPut(reader: ByteReader, reading: Reading): KvCommand<"put"> {
   const kind = reader.byte();
-  const key = keyFrom(reader.text(reader.uint16()));
-  return { type: "put", key, value: valueFrom(readValue(reader, kind)) };
+  const key = readText(reader, reader.uint16(), reading);
+  const value = readValueOfPut(reader, kind, reading);
+  const isValid =
+    typeof value === "number" ? Number.isFinite(value) : lengthOf(value) <= MAX_VALUE_LENGTH;
+  if (!isValid || !isKey(key)) throw malformed("put");
+  return { type: "put", key, value };
 }
 
-function readValue(reader: ByteReader, kind: number): StoredValue {
+function readValueOfPut(reader: ByteReader, kind: number, reading: Reading): StoredValue {
   const length = reader.uint32();
-  if (kind === TEXT_PUT) return reader.text(length);
+  if (kind === TEXT_PUT) return readText(reader, length, reading);
   if (kind === BYTES_PUT) return reader.bytes(length);
-  if (kind === JSON_PUT) return { json: reader.text(length) };
-  if (kind === NUMBER_PUT && length === NUMBER_BYTES) return reader.double();
-  throw malformed("put");
+  // The sum has no sign if it is 0.
+  if (kind === NUMBER_PUT && length === NUMBER_BYTES) return reader.double() + 0;
+  if (kind !== JSON_PUT) throw malformed("put");
+  const json = readText(reader, length, reading);
+  reading.onJson?.(json);
+  return { json };
 }

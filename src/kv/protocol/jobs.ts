@@ -99,7 +99,7 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
 export function changeOf<Value>(rule: Rule<Value>): Rule<Value | null | undefined> {
   const check: Rule = (name, value) => (value === null ? NO_PROBLEMS : rule(name, value));
   return optional(
-    Object.assign(check, {
+    Object.assign(check, rule, {
       pack: (value: unknown) => (value === null ? null : pack(rule, value)),
       unpack: (packed: unknown) => (packed === null ? null : unpack(rule, packed)),
     }) as Rule<Value | null>,

@@ -5,7 +5,7 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
-import { variants } from "../../codec/rules.ts";
+import { pack, unpack, variants } from "../../codec/rules.ts";
 import type { Variant } from "../../codec/rules.ts";
 import { changeQueries } from "./changes.ts";
 import type { ChangesAnswer } from "./changes.ts";
@@ -19,6 +19,7 @@ import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
 import type { CallAnswer } from "./machine-calls.ts";
 import type { KvAnswer } from "./results.ts";
+import { copyOf } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
 export const queries = {
@@ -51,11 +52,13 @@ export interface PackedGet {
   readonly isPacked: true;
 }
 
-/** Checks a query that a client has sent. Throws `RAFT_INVALID_COMMAND`. */
+/** Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while it waits. Throws `RAFT_INVALID_COMMAND`. */
 export function unpackQuery(packed: unknown): MachineQuery | PackedGet {
-  return machineQueryFrom(
-    typeof packed === "string" ? { type: "get", key: packed, isPacked: true } : packed,
-  );
+  if (typeof packed === "string")
+    return machineQueryFrom({ type: "get", key: packed, isPacked: true });
+  const query = unpack(queryRule, pack(queryRule, machineQueryFrom(packed))) as MachineQuery;
+  if (query.type !== "call") return query;
+  return { ...query, arguments: query.arguments.map((each) => each && copyOf(each)) };
 }
 
 /** Checks the query of a client. Throws `RAFT_INVALID_COMMAND`. */

@@ -12,6 +12,16 @@ import type { TransactionResult } from "./results.ts";
 /** Maximum number of conditions and operations of a transaction, together. */
 export const MAX_TRANSACTION_ITEMS = 1024;
 
+/**
+ * Maximum total length of the values that the keys of a transaction have before it, in bytes or characters. The command of a machine, and the
+ * writes of a job, have the same limit. It applies from format version 2 on.
+ */
+export const MAX_TOUCHED_LENGTH: number = 16 * 2 ** 20;
+
+/** Says why a command exceeds this limit. The text is replicated as the reason of a failed job. */
+export const TOUCHES_TOO_MUCH =
+  "the keys that are read or written together must have values of at most 16 MiB: use fewer keys at a time";
+
 const operations = { ...keyOperations, ...jobOperations };
 
 /** An operation that can be a part of a transaction. */

@@ -39,7 +39,10 @@ const MAX_CONFLICTS = 20;
 
 /** Limits of the calls that wait for a run or are in flight. */
 const MAX_CALLS = 16_384;
-const MAX_CALL_BYTES = 64 * 2 ** 20;
+const MAX_CALL_BYTES = 16 * 2 ** 20;
+
+/** No call runs while the entries in flight have more bytes than this, because their writes are in memory. */
+const MAX_BYTES_IN_FLIGHT = 16 * 2 ** 20;
 
 interface Call extends Task {
   readonly from: ClientCommand;
@@ -57,6 +60,7 @@ export class CommandRunner implements Rewriter {
   readonly #runner: Runner;
   #waiting: Call[] = [];
   #inFlight = 0;
+  #bytesInFlight = 0;
   #arrived = 0;
   #bytes = 0;
   /** For each key, the writes of the last run in flight that has written it. */
@@ -107,7 +111,7 @@ export class CommandRunner implements Rewriter {
       this.#writers.clear();
       this.#waiting.sort((left, right) => left.number - right.number);
     }
-    if (this.#isDraining || this.#isTurnDue) return;
+    if (this.#isDraining || this.#isTurnDue || this.#bytesInFlight > MAX_BYTES_IN_FLIGHT) return;
     if (this.#waiting.length === 0) return this.#release();
     this.#isTurnDue = true;
     // A local read runs while no `apply` does, and stops the node if it finds the state damaged.
@@ -196,8 +200,10 @@ export class CommandRunner implements Rewriter {
   }
 
   #propose(call: Call, bytes: Uint8Array, writes: Writes = NO_WRITES): void {
+    const { length } = bytes;
     const end = (hadEffect: boolean): void => {
       this.#inFlight -= 1;
+      this.#bytesInFlight -= length;
       for (const key of writes.keys())
         if (this.#writers.get(key) === writes) this.#writers.delete(key);
       if (!hadEffect && writes.size > 0) this.#isDraining = true;
@@ -217,6 +223,7 @@ export class CommandRunner implements Rewriter {
       },
     };
     this.#inFlight += 1;
+    this.#bytesInFlight += length;
     this.#runner.host.submitEncoded(bytes, handler, 0);
   }
 

@@ -8,6 +8,7 @@ import type { Machine } from "../protocol/machines.ts";
 import { orInvalid } from "../protocol/new-jobs.ts";
 import { fromStored, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
+import type { Allowance } from "./allowance.ts";
 
 /** Maximum length of the message of an error, and of its fields together. */
 const MAX_ERROR_LENGTH = 16_384;
@@ -41,7 +42,13 @@ export function unknownError(target: Target, hasMachine: boolean, leader: string
 }
 
 /** Calls a function of a machine with copies of the arguments. */
-export function invoke(all: Machine["commands"], target: Target, context: object): unknown {
+export function invoke(
+  all: Machine["commands"],
+  target: Target,
+  context: object,
+  allowance: Pick<Allowance, "take">,
+): unknown {
+  for (const each of target.arguments) allowance.take(each);
   const given = target.arguments.map((each) => (each === undefined ? each : fromStored(each)));
   return all[target.name]?.(context as never, ...(given as never[]));
 }

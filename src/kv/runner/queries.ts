@@ -2,17 +2,22 @@
 
 import { rejection } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
-import { Wait } from "../../interfaces/waiting.ts";
+import { repeated } from "../../interfaces/waiting.ts";
+import type { Wait } from "../../interfaces/waiting.ts";
 import type { Reader } from "../../server/server.ts";
 import { checkOptions } from "../../util/check-options.ts";
 import { isPromise } from "../../util/promises.ts";
 import type { VisitQuery } from "../machine/machine.ts";
+import { MAX_SCANS } from "../machine/scans.ts";
 import type { View } from "../machine/views.ts";
 import { rangeQuery } from "../protocol/keys.ts";
 import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine, QueryTable, TableRangeOptions } from "../protocol/machines.ts";
+import { MAX_TOUCHED_LENGTH } from "../protocol/transactions.ts";
 import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import { Allowance } from "./allowance.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
@@ -24,7 +29,15 @@ const MAX_QUERY_MS = 5000;
 /** A query looks at the time of the event loop after so many reads. Short queries are never blamed for the time that others take. */
 const READS_PER_CHECK = 1024;
 
+/** Maximum total length of all that the running queries have read. Beyond it, only the first of them goes on, and clients repeat the others. */
+const MAX_LENGTH_OF_ALL = MAX_TOUCHED_LENGTH;
+
+const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
+
 interface Query extends Task {
+  allowance: Allowance;
+  /** Whether other queries have left no room for this one. */
+  isCrowded?: boolean;
   readonly machine: Machine;
   readonly target: Target;
   readonly view: View;
@@ -37,6 +50,12 @@ interface Query extends Task {
 export class QueryRunner {
   readonly #runner: Runner;
   #waiting: Query[] = [];
+  /** The queries that have read something and have not ended, and the total length of it. */
+  readonly #readers = new Set<Query>();
+  #length = 0;
+  /** Number of ranges that are being read, and the functions that start further ones. */
+  #scans = 0;
+  readonly #nextScans = new Set<() => void>();
 
   constructor(runner: Runner) {
     this.#runner = runner;
@@ -65,26 +84,35 @@ export class QueryRunner {
     reader: Reader,
   ): Promise<CallAnswer | Wait> {
     const label = `${target.machine}.${target.name}`;
-    const outcome = await new Promise<CallOutcome>((resolve) => {
+    const outcome = await new Promise<CallOutcome | undefined>((resolve) => {
       const end = (value: CallOutcome): void => {
         query.hasEnded = true;
+        this.#release(query);
         query.timer?.cancel();
         reader.onGone.delete(abandon);
-        resolve(value);
+        resolve(query.isCrowded === true ? undefined : value);
       };
       const abandon = (): void => end(thrown(rejection("RAFT_ABORTED", "the client has gone")));
-      const query: Query = { machine, target, view, label, end, wasSlow: false, hasEnded: false };
+      const allowance = new Allowance(label);
+      const query: Query = {
+        machine,
+        target,
+        view,
+        label,
+        allowance,
+        end,
+        wasSlow: false,
+        hasEnded: false,
+      };
       if (reader.hasGone) return abandon();
       reader.onGone.add(abandon);
       if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#turn());
     });
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
+    if (outcome === undefined) throw CROWDED;
     if (!view.isOutdated) return { type: "call", outcome };
-    // The node repeats the query.
-    const wait = new Wait(() => undefined);
-    wait.wake();
-    return wait;
+    return repeated();
   }
 
   #turn(): void {
@@ -121,13 +149,55 @@ export class QueryRunner {
     for (const name of Object.keys(machine.tables))
       context[name] = this.#tableOf(prefixOfTable(machine, name), query);
     try {
-      const result = invoke(machine.queries, target, context);
-      if (!isPromise(result)) return returned(label, result);
+      // The query may have run before, until it was interrupted.
+      this.#release(query);
+      const result = invoke(machine.queries, target, context, {
+        take: (value) => this.#take(query, value),
+      });
+      if (!isPromise(result)) {
+        this.#release(query);
+        return returned(label, result);
+      }
       return Promise.resolve(result)
         .then((value) => returned(label, value))
         .catch(failed);
     } catch (error) {
       return failed(error);
+    }
+  }
+
+  /** Counts a value that a query has got. Throws if the query, or all queries together, have got too much. */
+  #take(query: Query, value: StoredValue | undefined, key?: string): void {
+    const { allowance } = query;
+    const before = allowance.length;
+    if (query.hasEnded) throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended`);
+    try {
+      allowance.take(value, key);
+    } finally {
+      this.#readers.add(query);
+      this.#length += allowance.length - before;
+    }
+    query.isCrowded ||=
+      this.#length > MAX_LENGTH_OF_ALL && this.#readers.values().next().value !== query;
+    if (query.isCrowded) throw CROWDED;
+  }
+
+  #release(query: Query): void {
+    if (!this.#readers.delete(query)) return;
+    this.#length -= query.allowance.length;
+    query.allowance = new Allowance(query.label);
+  }
+
+  /** Calls `scan` when few others are running. */
+  async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
+    if (this.#scans < MAX_SCANS) this.#scans += 1;
+    else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
+    try {
+      return await scan();
+    } finally {
+      const [next] = this.#nextScans;
+      if (next === undefined) this.#scans -= 1;
+      else if (this.#nextScans.delete(next)) next();
     }
   }
 
@@ -144,7 +214,11 @@ export class QueryRunner {
       throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended, or took too long`);
     };
     const range: QueryTable<unknown>["range"] = async (options = {}) => {
-      const entries = await view().range(rangeIn(prefix, options));
+      const [open, keys] = [view(), rangeIn(prefix, options)];
+      const take = (value: StoredValue, key: string): void => this.#take(query, value, key);
+      const entries = await this.#inTurn(async () =>
+        query.hasEnded ? [] : open.range(keys, take),
+      );
       // The member must get a turn between the ranges of a query.
       await new Promise<void>((resolve) => clock.defer(resolve));
       return entries.map(([key, value]) => ({
@@ -155,6 +229,7 @@ export class QueryRunner {
     return {
       get: (key) => {
         const found = view().get(keyIn(prefix, key));
+        this.#take(query, found);
         return found === undefined ? undefined : fromStored(found);
       },
       has: (key) => view().get(keyIn(prefix, key)) !== undefined,

@@ -14,10 +14,14 @@ import { MAX_TRANSACTION_ITEMS, operationRule } from "../protocol/transactions.t
 import type { TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
+import { Allowance } from "./allowance.ts";
 import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
 
 /** Maximum size of the reads, writes and jobs of a command. With its result, the entry is smaller than the 8 MiB that a member accepts. */
 const MAX_BYTES = 4 * 2 ** 20;
+
+/** A longer value counts against the allowance each time that it is read. */
+const LARGE_LENGTH = 256 * 1024;
 
 /** The state as a run sees it. */
 export interface RunState {
@@ -36,6 +40,7 @@ export class Run {
   readonly #state: RunState;
   readonly #found = new Map<string, StoredValue | undefined>();
   readonly #reads: Read[] = [];
+  readonly #allowance: Allowance;
   /** The operations by their key, and jobs by their number. */
   readonly #operations = new Map<string | number, TransactionOperation>();
   #jobs = 0;
@@ -46,6 +51,7 @@ export class Run {
     this.#call = call;
     this.#label = `${call.machine}.${call.name}`;
     this.#state = state;
+    this.#allowance = new Allowance(this.#label);
   }
 
   /** The entry for the log. The run must have ended. */
@@ -58,7 +64,12 @@ export class Run {
   /** Runs the command. Never throws. */
   execute(machine: Machine): void {
     try {
-      const result = invoke(machine.commands, this.#call, this.#contextOf(machine));
+      const result = invoke(
+        machine.commands,
+        this.#call,
+        this.#contextOf(machine),
+        this.#allowance,
+      );
       if (isPromise(result)) {
         // The rest of the function throws as soon as it uses a table.
         result.then(undefined, () => undefined);
@@ -70,6 +81,7 @@ export class Run {
       this.fail(error);
       this.bug = bugIn(this.#label, error);
     }
+    this.#found.clear();
   }
 
   /** Ends the run with an error. Its reads remain, because the error may depend on them. */
@@ -105,7 +117,12 @@ export class Run {
     };
     return {
       get: (key) => {
-        const found = this.#read(keyOf(key));
+        const stored = keyOf(key);
+        const isKnown = this.#found.has(stored) || this.writes.has(stored);
+        const found = this.#read(stored);
+        // Each call returns another copy.
+        if (isKnown && typeof found === "object" && lengthOf(found) > LARGE_LENGTH)
+          this.#allowance.take(found);
         return found === undefined ? undefined : fromStored(found);
       },
       has: (key) => this.#read(keyOf(key)) !== undefined,
@@ -135,6 +152,7 @@ export class Run {
     if (this.#found.has(key)) return this.#found.get(key);
     this.#reserve(1, Buffer.byteLength(key));
     const found = this.#state.get(key);
+    this.#allowance.take(found);
     this.#reads.push(readOf(key, found));
     this.#found.set(key, found);
     return found;

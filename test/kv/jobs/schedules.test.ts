@@ -1,7 +1,6 @@
 /** Tests of schedules and appointments, with a leader whose wall clock the test sets. */
 
 import { expect, test } from "vitest";
-import { FORMAT_VERSION } from "../../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
 import type { SetScheduleCommand } from "../../../src/kv/protocol/schedules.ts";
@@ -19,7 +18,7 @@ class ScheduledStore extends QueueStore {
     this.clock.wallStart = Date.parse(`${time}Z`) - this.clock.now();
     const cluster = {
       time: this.time,
-      formatVersion: FORMAT_VERSION,
+      formatVersion: undefined,
       wallTime: this.clock.wallTime(),
     };
     return this.store.machine.commandDue(cluster);

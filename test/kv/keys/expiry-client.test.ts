@@ -42,8 +42,8 @@ test("a new cluster accepts a key with a TTL as its first command", async () => 
 /** Makes the members treat all commands like those of a later format version, until the function that it returns is called. */
 function refuseAll(): () => void {
   const apply = vi
-    .spyOn(KvMachine.prototype, "apply")
-    .mockImplementation((commands) => commands.map(() => INVALID));
+    .spyOn(KvMachine.prototype, "applyEach")
+    .mockImplementation((next) => (next() === undefined ? [] : [INVALID]));
   onTestFinished(() => apply.mockRestore());
   return () => apply.mockRestore();
 }

@@ -16,6 +16,7 @@ import type { KvCommand, KvResult } from "../../../src/kv/protocol/commands.ts";
 import type { JobCommand } from "../../../src/kv/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
 import { LOST, OK } from "../../../src/kv/protocol/results.ts";
+import { systemClock } from "../../../src/interfaces/clock.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
@@ -36,7 +37,7 @@ export class Coordination {
   readonly #tables: UndoableTables;
 
   constructor(given: Tables = memoryTables()) {
-    const tables = new UndoableTables(given);
+    const tables = new UndoableTables(given, systemClock);
     this.#tables = tables;
     this.deadlines = new Deadlines(tables);
     this.leases = new Leases(tables, this.deadlines);
@@ -61,17 +62,17 @@ export class Coordination {
       if (kind === "job" || kind === "queue") this.jobs.onDeadline({ kind, id }, moment);
       else await this.endLease(Number(id));
     }
-    this.#assignReleased(moment);
+    await this.#assignReleased(moment);
     const result = await command(moment);
     // The command may have ended a lease.
-    this.#assignReleased(moment);
+    await this.#assignReleased(moment);
     this.#tables.save();
     return result;
   }
 
-  #assignReleased(moment: Moment): void {
-    this.locks.grantReleased(moment);
-    this.jobs.assign(moment);
+  async #assignReleased(moment: Moment): Promise<void> {
+    await this.locks.grantReleased(moment);
+    await this.jobs.assign(moment);
   }
 
   /** Lets cluster time pass, then applies a command that does nothing. */
@@ -152,11 +153,12 @@ export class Coordination {
   async endLease(lease: number): Promise<readonly Reference[]> {
     const holder = this.leases.get(lease);
     if (holder === undefined) return [];
-    const references = await this.leases.end(lease);
-    for (const { kind, reference } of references) {
+    const references: Reference[] = [];
+    for await (const { kind, reference } of this.leases.end(lease)) {
+      references.push({ kind, reference });
       if (kind === "key") this.keys.expire(reference, { index: this.index, time: this.time });
       else if (kind === "lock") this.locks.removeReference(lease, reference);
-      else this.jobs.loseWorker({ lease, request: Number(reference) }, holder, this);
+      else await this.jobs.loseWorker({ lease, request: Number(reference) }, holder, this);
     }
     return references;
   }

@@ -41,7 +41,7 @@ class Poll {
   encoded: Uint8Array | undefined;
   wait: Wait | undefined;
 
-  constructor(ask: () => ChangesAnswer | Wait | Promise<ChangesAnswer>) {
+  constructor(ask: () => ChangesAnswer | Wait | Promise<Wait>) {
     void answerOf(ask, (wait) => (this.wait = wait)).then(
       ({ encoded }) => (this.encoded = encoded),
     );

@@ -64,6 +64,7 @@ interface Head {
 export const pageCodec: ValueCodec<FinishedJob[]> = {
   encode: (jobs) => Buffer.from(JSON.stringify(jobs)),
   decode: (bytes) => JSON.parse(new TextDecoder().decode(bytes)) as FinishedJob[],
+  sizeOf: (jobs) => jobs.reduce((sum, { bytes }) => sum + bytes + 200, 0),
 };
 
 export class FinishedJobs {

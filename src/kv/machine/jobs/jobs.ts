@@ -5,6 +5,8 @@
 
 import type { Table } from "../../../interfaces/tables.ts";
 import { holderOf } from "../../../util/holders.ts";
+import { runSteps } from "../../../util/promises.ts";
+import type { Steps } from "../../../util/promises.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import { MAX_WAITING } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
@@ -12,6 +14,7 @@ import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/job
 import { ADDED, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
 import type { OperationResult } from "../../protocol/results.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
+import type { Agenda } from "../agenda.ts";
 import { Deadlines } from "../deadlines.ts";
 import type { Deadline } from "../deadlines.ts";
 import type { LeaseHolder, Leases } from "../leases.ts";
@@ -40,7 +43,10 @@ const ENDED: EndResult = Object.freeze({ status: "ok" });
 const LOST_CLAIM: EndResult = Object.freeze({ status: "lost" });
 
 /** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
-type Execute = (operations: readonly TransactionOperation[], moment: Moment) => string | undefined;
+type Execute = (
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+) => Steps<string | undefined>;
 
 /** An attempt that has failed. */
 interface Failure {
@@ -70,7 +76,8 @@ export class Jobs {
   readonly #onEnd: (jobKey: string) => void;
   readonly #onDeath: (queue: string) => void;
   /** Names of the queues in which a job may be able to start. Always empty between two commands. */
-  readonly #touched = new Set<string>();
+  readonly #touched: Agenda;
+  readonly #tables: UndoableTables;
 
   /** `onChange` is called with the key of each worker that changes and of each job that ends, and `onDeath` for each new dead letter. */
   constructor(
@@ -79,6 +86,8 @@ export class Jobs {
     onChange: OnChange,
     onDeath: (queue: string) => void,
   ) {
+    this.#tables = tables;
+    this.#touched = tables.agenda("touched-queues");
     this.records = new JobRecords(tables);
     this.warnings = new QueueWarnings(this.records.queues);
     this.deadLetters = new DeadLetters(tables);
@@ -105,18 +114,9 @@ export class Jobs {
   handlers(execute: Execute): Handlers<JobOperation["type"] | JobCommand["type"] | "job-pack"> {
     return {
       enqueue: (command, moment) => this.#enqueue(command, moment),
-      "job-pack": ({ jobs }, moment) => {
-        const statuses = jobs.map((job) => job && this.#enqueue(job, moment).status);
-        const positionsOf = (status: string): number[] =>
-          [...statuses.keys()].filter((at) => statuses[at] === status);
-        return { status: "packed", updated: positionsOf("updated"), full: positionsOf("full") };
-      },
+      "job-pack": (command, moment) => runSteps(this.#enqueueAll(command, moment)),
       publish: (command, moment) => this.#publish(command, moment),
-      finish: (command, moment) => {
-        const workerKey = keyOfWorker(command);
-        const ends = command.ends.map((end) => this.#end(workerKey, end, moment, execute));
-        return { status: "finished", ends };
-      },
+      finish: (command, moment) => runSteps(this.#finish(command, moment, execute)),
       "configure-queue": (command, moment) => {
         const { type: _, queue, ...settings } = command;
         changeSettings(this.#openQueue(queue, moment), settings);
@@ -133,18 +133,13 @@ export class Jobs {
         return this.#workers.register(command);
       },
       record: (command) => this.#record(command),
-      report: (command) => this.#report(command),
+      report: (command) => runSteps(this.#report(command)),
       leave: (command, moment) => {
         this.#leases.useNumber(command.lease, command.request);
-        for (const released of this.#workers.remove(command)) this.#return(released, moment);
-        return OK;
+        const jobs = this.#workers.remove(command);
+        return runSteps(this.#each(jobs, (released) => this.#return(released, moment)));
       },
-      attendance: ({ workers }, moment) => {
-        for (const { awayAfter, ...id } of workers)
-          for (const released of this.#workers.attend(id, awayAfter, this.#touched))
-            this.#return(released, moment);
-        return OK;
-      },
+      attendance: (command, moment) => runSteps(this.#attend(command, moment)),
       redrive: (command, moment) => this.#redrive(command, moment),
       "cancel-job": ({ queue, id }, moment) =>
         this.withdraw(keyOfJob(queue, id), "cancelled", moment) ? OK : NOT_FOUND,
@@ -217,29 +212,50 @@ export class Jobs {
   }
 
   /** Removes a worker whose lease has ended. Its jobs have failed. */
-  loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): void {
+  async loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): Promise<void> {
     // This text is replicated, so a change of it needs a new format version.
     const process = `the process ${holderOf(holder.host, holder.process)} that ran the job`;
     const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
-    for (const released of this.#workers.remove(id))
+    const fail = (released: ReleasedJob): void =>
       this.#fail(released, { reason, isFinal: false, holder }, moment);
+    await runSteps(this.#each(this.#workers.remove(id), fail));
+  }
+
+  *#attend({ workers }: KvCommand<"attendance">, moment: Moment): Steps<ResultOf<"attendance">> {
+    for (const { awayAfter, ...id } of workers) {
+      const jobs = this.#workers.attend(id, awayAfter, this.#touched);
+      yield* this.#each(jobs, (released) => this.#return(released, moment));
+    }
+    return OK;
+  }
+
+  /** Handles the jobs that a worker has lost. */
+  *#each(jobs: readonly ReleasedJob[], handle: (released: ReleasedJob) => void): Steps<typeof OK> {
+    for (const { queue, jobKey } of jobs) {
+      handle({ queue: this.records.queues.linked(queue.name), jobKey });
+      yield this.#tables.makeRoom();
+    }
+    return OK;
   }
 
   /**
    * Starts jobs in all queues that have changed. Must be called after each command, and when everything that expires at this moment was
    * removed. Otherwise, a worker whose lease ends now could get a job.
    */
-  assign({ time }: Moment): void {
-    if (this.#touched.size === 0) return;
-    for (const name of this.#touched) {
-      // A queue does not exist if the transaction that has created it was undone.
-      const queue = this.records.queues.open(name);
-      this.warnings.onChange(name, queue);
-      if (queue === undefined) continue;
-      this.#workers.assign(queue, time);
-      this.finished.trim(queue, time);
-    }
-    this.#touched.clear();
+  assign({ time }: Moment): Promise<void> | void {
+    if (!this.#touched.isEmpty)
+      return runSteps(this.#touched.takeAll((name) => this.#assign(name, time)));
+  }
+
+  *#assign(name: string, time: number): Steps {
+    const { queues } = this.records;
+    // A queue does not exist if the transaction that has created it was undone.
+    const queue = queues.open(name);
+    this.warnings.onChange(name, queue);
+    if (queue === undefined) return;
+    while (this.#workers.startNext(queues.linked(name), time)) yield this.#tables.makeRoom();
+    this.finished.trim(queues.read(name), time);
+    yield this.#tables.makeRoom();
   }
 
   /** Returns a queue that can be changed, and makes sure that it starts jobs after this command. */
@@ -259,6 +275,16 @@ export class Jobs {
     if (full !== undefined) return { ...FULL, queue: full };
     for (const queue of queues) this.#enqueue({ queue, id, data, nonce }, moment);
     return OK;
+  }
+
+  *#enqueueAll({ jobs }: KvCommand<"job-pack">, moment: Moment): Steps<ResultOf<"job-pack">> {
+    const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
+    for (const [at, job] of jobs.entries()) {
+      const status = job && this.#enqueue(job, moment).status;
+      if (status === "updated" || status === "full") result[status].push(at);
+      yield this.#tables.makeRoom();
+    }
+    return result;
   }
 
   #enqueue(operation: Omit<EnqueueOperation, "type">, moment: Moment): ResultOf<"enqueue"> {
@@ -353,10 +379,11 @@ export class Jobs {
     return OK;
   }
 
-  #report({ reports, ...worker }: KvCommand<"report">): ResultOf<"report"> {
+  *#report({ reports, ...worker }: KvCommand<"report">): Steps<ResultOf<"report">> {
     for (const { claim, report } of reports) {
       const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
       if (jobKey !== undefined) this.records.jobs.linked(jobKey).report = report;
+      yield this.#tables.makeRoom();
     }
     return OK;
   }
@@ -365,18 +392,38 @@ export class Jobs {
     return this.records.jobs.get(jobKey)?.withdrawal !== undefined;
   }
 
-  #end(workerKey: string, end: JobEnd, moment: Moment, execute: Execute): EndResult {
-    const jobKey = this.#workers.jobOf(workerKey, end.claim);
-    if (jobKey === undefined) return LOST_CLAIM;
-    if (this.#isWithdrawn(jobKey)) {
-      this.#endWithdrawn(this.#workers.release(workerKey, jobKey), moment);
-      return LOST_CLAIM;
+  *#finish(
+    command: KvCommand<"finish">,
+    moment: Moment,
+    execute: Execute,
+  ): Steps<ResultOf<"finish">> {
+    const workerKey = keyOfWorker(command);
+    const ends: EndResult[] = [];
+    for (const end of command.ends) {
+      const jobKey = this.#workers.jobOf(workerKey, end.claim);
+      if (jobKey === undefined) ends.push(LOST_CLAIM);
+      else if (this.#isWithdrawn(jobKey)) {
+        this.#endWithdrawn(this.#workers.release(workerKey, jobKey), moment);
+        ends.push(LOST_CLAIM);
+      } else {
+        // The operations save and discard records, so no record may be open.
+        const hasWrites = end.type === "done" && end.operations.length > 0;
+        const reason = hasWrites ? yield* execute(end.operations, moment) : undefined;
+        ends.push(this.#end(workerKey, jobKey, end, reason, moment));
+      }
+      yield this.#tables.makeRoom();
     }
-    // The operations save and discard records, so no record may be open.
-    const reason =
-      end.type === "done" && end.operations.length > 0
-        ? execute(end.operations, moment)
-        : undefined;
+    return { status: "finished", ends };
+  }
+
+  /** Ends a claim. `reason` says why the operations of the job were refused. */
+  #end(
+    workerKey: string,
+    jobKey: string,
+    end: JobEnd,
+    reason: string | undefined,
+    moment: Moment,
+  ): EndResult {
     const released = this.#workers.release(workerKey, jobKey);
     const { queue } = released;
     this.#touched.add(queue.name);
@@ -480,6 +527,7 @@ export class Jobs {
       job.saga = letter.saga;
       this.#add(queue, jobKey, job, moment.time, moment);
       count += 1;
+      await this.#tables.makeRoom();
     }
     return { status: "redriven", count, after: last, until: end };
   }

@@ -17,10 +17,12 @@ const DEATHS = "deaths";
 
 export class QueueRemoval {
   readonly #records: JobRecords;
+  readonly #tables: UndoableTables;
   readonly #marks: Table<number>;
 
   constructor(tables: UndoableTables, records: JobRecords) {
     this.#records = records;
+    this.#tables = tables;
     this.#marks = tables.table("removed-queues", plainCodec());
   }
 
@@ -47,6 +49,7 @@ export class QueueRemoval {
       const isWhole = withBegun || (!isRunning && job.progress === undefined);
       if (!isWhole && !isRunning) kept += 1;
       remove(jobKey, isWhole);
+      await this.#tables.makeRoom();
       read += 1;
       length += lengthOfJob(job);
       if (read < PART.jobs && length < PART.length) continue;

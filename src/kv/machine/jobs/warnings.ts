@@ -17,6 +17,9 @@ const REPEAT_MS = 3_600_000;
 /** Maximum number of queues that one check warns about. The others follow with the next checks. */
 const MAX_QUEUES = 10;
 
+/** Maximum number of queues that are observed, because their names are in memory. */
+const MAX_CONCERNS = 5000;
+
 /** The observations of this member about a queue. Times are cluster time in milliseconds. */
 interface Concern {
   /** Since when jobs have been waiting without a worker. */
@@ -45,7 +48,8 @@ export class QueueWarnings {
   onChange(name: string, queue: Readonly<Queue> | undefined): void {
     if (queue === undefined || (!isAlone(queue) && severityOf(queue) === 0))
       this.#concerns.delete(name);
-    else if (!this.#concerns.has(name)) this.#concerns.set(name, {});
+    else if (this.#concerns.size < MAX_CONCERNS && !this.#concerns.has(name))
+      this.#concerns.set(name, {});
   }
 
   /** Returns the lines that the leader should log at this cluster time. */

@@ -3,6 +3,7 @@
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { WorkerId } from "../../protocol/jobs.ts";
 import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";
+import type { Agenda } from "../agenda.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { Leases } from "../leases.ts";
 import type { Backlog } from "./backlog.ts";
@@ -77,7 +78,7 @@ export class Workers {
   attend(
     id: WorkerId,
     awayAfter: number | undefined,
-    touched: Set<string>,
+    touched: Pick<Agenda, "add">,
   ): readonly ReleasedJob[] {
     const workerKey = keyOfWorker(id);
     if (this.#records.workers.get(workerKey) === undefined) return [];
@@ -117,13 +118,13 @@ export class Workers {
     return { queue, jobKey };
   }
 
-  /** Starts jobs as long as there are jobs, free workers, and no limit of the queue is reached. */
-  assign(queue: Queue, time: number): void {
-    while (queue.free.length > 0 && queue.ready.some(hasJobs)) {
-      const startAt = nextStart(queue, time);
-      if (startAt > time) return this.#wake(queue, startAt);
-      this.#start(queue, time);
-    }
+  /** Starts a job if there is one, a worker is free, and no limit of the queue is reached. Returns whether it has. */
+  startNext(queue: Queue, time: number): boolean {
+    if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
+    const startAt = nextStart(queue, time);
+    if (startAt > time) this.#wake(queue, startAt);
+    else this.#start(queue, time);
+    return startAt <= time;
   }
 
   #start(queue: Queue, time: number): void {

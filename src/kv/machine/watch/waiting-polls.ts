@@ -15,6 +15,12 @@ import type { RecentChanges } from "./recent-changes.ts";
 /** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
 export const PROGRESS_EVERY_MS = 10_000;
 
+/** Maximum size in bytes of the changes of all groups. The polls of further groups search the recent changes themselves. */
+const MAX_COLLECTED_BYTES = 3 * MAX_ANSWER_BYTES;
+
+/** Memory in bytes that a change takes up in addition to its encoded form. */
+const CHANGE_BYTES = 128;
+
 /** All polls for the same keys. */
 class Group implements Queued<Group> {
   isQueued = false;
@@ -29,6 +35,8 @@ class Group implements Queued<Group> {
   readonly changes: EncodedChange[] = [];
   /** Size of `changes`. */
   bytes = 0;
+  /** Whether `changes` lacks one that had no room. */
+  isIncomplete = false;
   readonly waits = new Set<Wait>();
 
   constructor(selection: Selection, deadline: number, mark: number) {
@@ -49,6 +57,7 @@ export class WaitingPolls {
   readonly #prefixLengths = new Map<number, number>();
   /** Groups with changes. */
   #due: Group[] = [];
+  #collectedBytes = 0;
   readonly #timer: DeadlineTimer;
   readonly #deliver: (answer: ChangesAnswer) => unknown;
 
@@ -82,8 +91,13 @@ export class WaitingPolls {
 
   /** Answers the polls whose keys have changed. Call it after all changes of a log index. */
   answer(): void {
-    for (const group of this.#due) this.#end(group, answerWith(group.changes, this.#recent.end));
+    for (const group of this.#due)
+      this.#end(
+        group,
+        group.isIncomplete ? undefined : answerWith(group.changes, this.#recent.end),
+      );
     this.#due = [];
+    this.#collectedBytes = 0;
     // A client that loses its connection now would otherwise have to continue from changes that are forgotten soon.
     this.#endWhile(({ mark }) => this.#recent.isOld(mark));
   }
@@ -99,13 +113,16 @@ export class WaitingPolls {
   }
 
   #notify(group: Group | undefined): void {
-    if (group === undefined) return;
+    if (group === undefined || group.isIncomplete) return;
     if (group.changes.length === 0) this.#due.push(group);
     // The answer cannot contain any more.
     if (group.bytes > MAX_ANSWER_BYTES) return;
+    group.isIncomplete = this.#collectedBytes > MAX_COLLECTED_BYTES;
+    if (group.isIncomplete) return;
     const { last } = this.#recent;
     group.changes.push(last);
     group.bytes += last.bytes.length;
+    this.#collectedBytes += last.bytes.length + CHANGE_BYTES;
   }
 
   #endOverdue(): void {
@@ -124,11 +141,12 @@ export class WaitingPolls {
     }
   }
 
-  #end(group: Group, answer: ChangesAnswer): void {
+  /** Without an answer, the queries are repeated. */
+  #end(group: Group, answer: ChangesAnswer | undefined): void {
     // The timer can end polls while a command is being applied that has already changed their keys.
     if (!group.isQueued) return;
     this.#remove(group);
-    const deliver = (): unknown => this.#deliver(answer);
+    const deliver = answer && ((): unknown => this.#deliver(answer));
     for (const wait of group.waits) wait.wake(deliver);
   }
 

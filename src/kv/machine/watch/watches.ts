@@ -6,6 +6,7 @@
 
 import type { LogIndex } from "../../../core/types.ts";
 import type { Clock } from "../../../interfaces/clock.ts";
+import { repeated } from "../../../interfaces/waiting.ts";
 import type { Wait } from "../../../interfaces/waiting.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
 import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
@@ -26,7 +27,7 @@ export class Watches {
   }
 
   /** Reports changes of a command that is being applied. If a command changes a key several times, clients only see the last change. */
-  onChanges(changes: readonly KvChange[]): void {
+  onChanges(changes: Iterable<KvChange>): void {
     for (const change of changes) {
       this.#recent.add(change);
       this.#waiting.onChange(change.key);
@@ -44,11 +45,14 @@ export class Watches {
     this.#recent.clear();
   }
 
-  query(query: ChangesQuery): ChangesAnswer | Wait | Promise<ChangesAnswer> {
+  query(query: ChangesQuery): ChangesAnswer | Wait | Promise<Wait> {
+    // The answer is not made before there is room for it.
+    const { pause } = this.#pace;
+    if (pause !== undefined) return pause.then(repeated);
     const found = this.#recent.find(query.after, query);
     if (found === undefined) return LOST;
     const isNews = found.changes.length > 0 || found.end < this.#recent.end;
-    if (isNews || !query.wait) return this.#whenDue(answerWith(found.changes, found.end));
+    if (isNews || !query.wait) return this.#pace.count(answerWith(found.changes, found.end));
     return this.#waiting.wait(query);
   }
 

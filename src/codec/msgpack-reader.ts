@@ -1,0 +1,249 @@
+/**
+ * Reads MessagePack from clients within fixed limits. msgpackr has no limits: how deep it gets depends on the stack, and how much it can
+ * read depends on the heap. Both differ between members, so it must not decide whether a command is valid.
+ */
+
+import { isUtf8 } from "node:buffer";
+import { rejection } from "../errors.ts";
+import type { RaftError } from "../errors.ts";
+import { ByteReader } from "./bytes.ts";
+import { decode, malformed } from "./msgpack.ts";
+
+/** Maximum number of arrays around a value, and of all values. Both are a part of the format of the log. */
+export const MAX_DEPTH = 8;
+export const MAX_VALUES = 100_000;
+
+/** Options for `readValue`. */
+export interface Reading {
+  /**
+   * Whether to accept all that version 0.2.0 has accepted: maps with further fields, which are skipped, invalid UTF-8, and the extensions of
+   * msgpackr.
+   */
+  readonly isLenient: boolean;
+  /** Called with the text of each map. */
+  readonly onJson?: ((text: string) => void) | undefined;
+}
+
+/**
+ * Reads one value: a number, a text, bytes, a boolean, `null`, `undefined`, an array, or a map whose only field is the text `json`. Bytes are
+ * views of the input. Throws `RAFT_INVALID_COMMAND` for all other values and beyond the limits, and `RAFT_BAD_FRAME` if the bytes are not one value.
+ */
+export function readValue(bytes: Uint8Array, reading: Reading): unknown {
+  const reader = new ValueReader(bytes, reading);
+  try {
+    const value = reader.value(0);
+    if (!reader.isAtEnd) throw malformed("bytes after the value");
+    return value;
+  } catch (error) {
+    // Only msgpackr knows its extensions.
+    if (reading.isLenient && reader.hasMetExtension && isHarmless(bytes, 500)) return decode(bytes);
+    throw error;
+  }
+}
+
+/** Reads a text. Throws `RAFT_INVALID_COMMAND` if it is not UTF-8, unless the reading is lenient. */
+export function readText(reader: ByteReader, length: number, { isLenient }: Reading): string {
+  const text = reader.text(length);
+  if (isLenient || !text.includes("\uFFFD") || isUtf8(reader.last(length))) return text;
+  throw refused("a text is not UTF-8");
+}
+
+/**
+ * Returns whether msgpackr needs little memory for these bytes, and at most `maxValues` levels of the stack. Throws `RAFT_BAD_FRAME` if they end
+ * within a value.
+ */
+export function isHarmless(bytes: Uint8Array, maxValues: number): boolean {
+  const tokens = new Tokens(bytes);
+  let bundles = 0;
+  for (let values = 0; !tokens.isAtEnd; values += 1) {
+    const kind = tokens.next();
+    // Each bundle of strings can make msgpackr decode all bytes again.
+    if (tokens.skipContent(kind) === BUNDLE) bundles += 1;
+    if (values === maxValues || bundles > 1) return false;
+  }
+  return true;
+}
+
+type Kind = "scalar" | "text" | "bytes" | "array" | "map" | "extension";
+
+/** Types of extensions. 0xC1 is no extension but an unused code, which msgpackr uses with bundles. */
+const UNDEFINED = 0;
+const BUNDLE = 0x62;
+const TIMESTAMP = 0xff;
+const UNUSED = 0xc1;
+
+/** Reads the head of each value (see "Formats" in the specification of MessagePack). */
+class Tokens {
+  readonly reader: ByteReader;
+  /** The value of the last scalar. */
+  scalar: number | boolean | null = null;
+  /** The number of bytes, items or fields of the last other value. */
+  length = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.reader = new ByteReader(bytes);
+  }
+
+  get isAtEnd(): boolean {
+    return this.reader.isAtEnd;
+  }
+
+  next(): Kind {
+    const code = this.reader.byte();
+    if (code < 0x80) return this.#is(code);
+    if (code < 0x90) return this.#has("map", code - 0x80);
+    if (code < 0xa0) return this.#has("array", code - 0x90);
+    if (code < 0xc0) return this.#has("text", code - 0xa0);
+    if (code === 0xc0) return this.#is(null);
+    if (code === UNUSED) return this.#has("extension", -1);
+    if (code <= 0xc3) return this.#is(code === 0xc3);
+    if (code <= 0xc6) return this.#has("bytes", this.#unsigned(code - 0xc4));
+    if (code <= 0xc9) return this.#has("extension", this.#unsigned(code - 0xc7));
+    if (code <= 0xcb) return this.#is(this.#float(code === 0xcb));
+    if (code <= 0xcf) return this.#is(this.#unsigned(code - 0xcc));
+    if (code <= 0xd3) return this.#is(this.#signed(code - 0xd0));
+    if (code <= 0xd8) return this.#has("extension", 1 << (code - 0xd4));
+    if (code <= 0xdb) return this.#has("text", this.#unsigned(code - 0xd9));
+    if (code <= 0xdd) return this.#has("array", this.#unsigned(code - 0xdb));
+    if (code <= 0xdf) return this.#has("map", this.#unsigned(code - 0xdd));
+    return this.#is(code - 0x100);
+  }
+
+  /** Skips the bytes of a text, of bytes or of an extension. Returns the type of an extension. */
+  skipContent(kind: Kind): number | undefined {
+    if (kind === "text" || kind === "bytes") this.reader.skip(this.length);
+    if (kind !== "extension") return undefined;
+    if (this.length < 0) return UNUSED;
+    const type = this.reader.byte();
+    this.reader.skip(this.length);
+    return type;
+  }
+
+  #is(scalar: number | boolean | null): "scalar" {
+    this.scalar = scalar;
+    return "scalar";
+  }
+
+  #has(kind: Kind, length: number): Kind {
+    this.length = length;
+    return kind;
+  }
+
+  /** Reads an integer of 2 ** `size` bytes. */
+  #unsigned(size: number): number {
+    const { reader } = this;
+    if (size < 2) return size === 0 ? reader.byte() : reader.uint16();
+    return size === 2 ? reader.uint32() : reader.uint32() * 2 ** 32 + reader.uint32();
+  }
+
+  #signed(size: number): number {
+    if (size === 3) return this.#signed(2) * 2 ** 32 + this.reader.uint32();
+    const unused = 32 - (8 << size);
+    return (this.#unsigned(size) << unused) >> unused;
+  }
+
+  /** The records of the state do not keep the sign of 0, so a command has none either. */
+  #float(isDouble: boolean): number {
+    return (isDouble ? this.reader.double() : Buffer.from(this.reader.bytes(4)).readFloatBE()) + 0;
+  }
+}
+
+class ValueReader extends Tokens {
+  hasMetExtension = false;
+  readonly #reading: Reading;
+  #values = 0;
+
+  constructor(bytes: Uint8Array, reading: Reading) {
+    super(bytes);
+    this.#reading = reading;
+  }
+
+  value(depth: number): unknown {
+    const kind = this.next();
+    switch (kind) {
+      case "scalar":
+        return this.scalar;
+      case "text":
+        return readText(this.reader, this.length, this.#reading);
+      case "bytes":
+        return this.reader.bytes(this.length);
+      case "array":
+        return this.#array(this.length, depth + 1);
+      case "map":
+        return this.#reading.isLenient ? this.#lenientMap(this.length) : this.#map(this.length);
+      case "extension":
+        return this.#skip(kind, UNDEFINED);
+    }
+  }
+
+  #array(length: number, depth: number): unknown[] {
+    if (depth > MAX_DEPTH) throw refused(`it has more than ${MAX_DEPTH} nested arrays`);
+    this.#values += length;
+    if (this.#values > MAX_VALUES) throw refused(`it has more than ${MAX_VALUES} values`);
+    const items: unknown[] = [];
+    while (items.length < length) items.push(this.value(depth));
+    return items;
+  }
+
+  #map(length: number): { readonly json: string } {
+    if (length !== 1 || !this.#isJsonField() || this.next() !== "text")
+      throw refused("a value has other fields than the text json");
+    const json = readText(this.reader, this.length, this.#reading);
+    this.#reading.onJson?.(json);
+    return { json };
+  }
+
+  #lenientMap(length: number): { readonly json: string | undefined } {
+    let json: string | undefined;
+    for (let field = 0; field < length; field += 1) {
+      const isJson = this.#isJsonField();
+      const kind = this.next();
+      if (isJson) json = kind === "text" ? this.reader.text(this.length) : undefined;
+      if (!isJson || json === undefined) this.#skipValue(kind);
+    }
+    return { json };
+  }
+
+  /** Reads the name of a field, and returns whether it is "json". */
+  #isJsonField(): boolean {
+    const kind = this.next();
+    if (kind === "text" && this.length === 4) return this.reader.text(4) === "json";
+    this.#skipName(kind);
+    return false;
+  }
+
+  #skipName(kind: Kind): void {
+    if (kind === "array" || kind === "map" || kind === "bytes")
+      throw refused("the name of a field is no text");
+    this.#skip(kind, UNDEFINED);
+  }
+
+  /** Skips a value whose head was read, however deep it is. */
+  #skipValue(first: Kind): void {
+    // For each open array or map: twice the number of its remaining names and values, plus 1 for a map.
+    const open: number[] = [];
+    for (let kind = first, isName = false; ; kind = this.next()) {
+      if (isName) this.#skipName(kind);
+      else if (kind === "array") open.push(2 * this.length);
+      else if (kind === "map") open.push(4 * this.length + 1);
+      else this.#skip(kind, TIMESTAMP);
+      let rest = open.pop();
+      while (rest !== undefined && rest < 2) rest = open.pop();
+      if (rest === undefined) return;
+      isName = rest % 4 === 1;
+      if (rest >= 4) open.push(rest - 2);
+    }
+  }
+
+  /** Skips the content of a value. It must be no extension, except `undefined` and those of the type `allowed`. */
+  #skip(kind: Kind, allowed: number): undefined {
+    const type = this.skipContent(kind) ?? UNDEFINED;
+    if (type === UNDEFINED || type === allowed) return;
+    this.hasMetExtension = true;
+    throw refused("it has an extension of MessagePack");
+  }
+}
+
+function refused(problem: string): RaftError {
+  return rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
+}

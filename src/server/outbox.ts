@@ -1,0 +1,221 @@
+/**
+ * The responses of one connection, until the client has read them. The responses of a turn are sent together at its end. To wait any longer
+ * would delay each of them by another round of the event loop.
+ *
+ * A small request can have a large response, and a client need not read it. So responses wait as bytes outside of the heap, and all
+ * connections of a member share a limit for them.
+ */
+
+import type { LogIndex } from "../core/types.ts";
+import type { Clock, Timer } from "../interfaces/clock.ts";
+import type { Connection } from "../interfaces/transport.ts";
+import { encodeResponses, MAX_ITEMS_PER_FRAME, TARGET_FRAME_BYTES } from "../protocol/responses.ts";
+import type { NodeItem } from "../protocol/responses.ts";
+import type { Timeline } from "./timeline.ts";
+
+/** Number of bytes in the connection above which further frames are held back. */
+const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
+
+/**
+ * Maximum size in bytes of the unread responses of all connections. The answer to a query can be computed again later. The result of a command
+ * may be lost, so its limit is higher.
+ */
+export const MAX_UNREAD_BYTES = { answer: 64 * 2 ** 20, result: 160 * 2 ** 20 } as const;
+
+/** Each connection may have so many unread bytes, whatever the others have. */
+const ALWAYS_ALLOWED_BYTES = 32 * 1024;
+
+/** If the limit is reached, connections are closed whose clients have read nothing for this many milliseconds. */
+const STALLED_MS = 10_000;
+
+/**
+ * A client learns that requests wait with the next response, after this time, or as soon as there are this many. A wait that ends
+ * sooner costs no additional frame.
+ */
+const REPORT_WAITING_AFTER_MS = 10;
+const REPORT_WAITING_AT = 32;
+
+/** The unread responses of all connections of a member. */
+export interface Unread {
+  bytes: number;
+  /** The outboxes that have more than they are always allowed. */
+  readonly large: Set<Outbox>;
+}
+
+interface OutboxOptions {
+  readonly clock: Clock;
+  readonly timeline?: Timeline | undefined;
+  readonly unread: Unread;
+  readonly isWaiting: (id: number) => boolean;
+}
+
+export class Outbox {
+  /** Number of responses since the client has fallen behind. */
+  heldBack = 0;
+  readonly #connection: Connection;
+  readonly #options: OutboxOptions;
+  /** Responses that no frame contains yet, and the rough size of their values. */
+  #responses: NodeItem[] = [];
+  #responseBytes = 0;
+  #frames: Uint8Array[] = [];
+  #frameBytes = 0;
+  /** The part of this connection in `Unread.bytes`. */
+  #bytes = 0;
+  /** When the client has last been seen reading, or has had nothing to read. */
+  #readAt = 0;
+  /** The requests of which the client does not know yet that they wait, and the timer for telling it. */
+  #unreported: number[] = [];
+  #reportTimer: Timer | undefined;
+  /** Highest log index of a result or an answer. */
+  #index: LogIndex = 0;
+  /** The log index that the client was told last. It has received all marks up to there. */
+  #reportedIndex = -1;
+  /** Whether the client must read what was sent before it receives more. */
+  #isBehind = false;
+  /** Whether a response of this turn had no room. */
+  #hasRefused = false;
+  #flushing = false;
+  #closed = false;
+
+  constructor(connection: Connection, options: OutboxOptions) {
+    this.#connection = connection;
+    this.#options = options;
+  }
+
+  /** Whether the client does not read its responses fast enough. */
+  get isBehind(): boolean {
+    return this.#isBehind || this.#connection.bufferedBytes > MAX_BUFFERED_BYTES;
+  }
+
+  /** Whether it is pointless to compute an answer now. */
+  get isFull(): boolean {
+    return this.#hasRefused || this.#closed;
+  }
+
+  /** Returns whether a response of this size may be added. One connection gets at most half of the room for answers. */
+  hasRoomFor(bytes: number, kind: keyof typeof MAX_UNREAD_BYTES): boolean {
+    if (this.#bytes + bytes <= ALWAYS_ALLOWED_BYTES) return true;
+    const { unread, clock } = this.#options;
+    const max = MAX_UNREAD_BYTES[kind];
+    if (unread.bytes < max && (kind === "result" || 2 * this.#bytes < max)) return true;
+    this.#hasRefused = true;
+    if (unread.bytes < max) return false;
+    const since = clock.now() - STALLED_MS;
+    for (const each of unread.large) if (each.#readAt < since) each.#connection.close();
+    return false;
+  }
+
+  /** Notes a log index that a response shows. */
+  onIndex(index: LogIndex): void {
+    if (index > this.#index) this.#index = index;
+  }
+
+  /** `bytes` is the rough size of the value in the response. */
+  add(response: NodeItem, bytes: number = 0): void {
+    if (this.#closed) return;
+    this.#responses.push(response);
+    this.#responseBytes += bytes;
+    if (this.#isBehind) this.heldBack += 1;
+    if (this.#responseBytes > TARGET_FRAME_BYTES || this.#responses.length >= MAX_ITEMS_PER_FRAME)
+      this.#encode();
+    this.#count(this.#bytes + bytes);
+    this.#flushSoon();
+  }
+
+  /** Tells the client soon that a request waits. */
+  addWaiting(id: number): void {
+    if (this.#unreported.push(id) >= REPORT_WAITING_AT) return this.#flushSoon();
+    this.#reportTimer ??= this.#options.clock.setTimer(REPORT_WAITING_AFTER_MS, () => {
+      this.#reportTimer = undefined;
+      this.#flushSoon();
+    });
+  }
+
+  onDrained(): void {
+    if (this.#bytes > ALWAYS_ALLOWED_BYTES) this.#readAt = this.#options.clock.now();
+    if (this.#isBehind) this.#flush();
+    else this.#recount();
+  }
+
+  /** Discards all responses, also later ones. */
+  close(): void {
+    this.#closed = true;
+    this.#reportTimer?.cancel();
+    this.#responses = [];
+    this.#frames = [];
+    this.#count(0);
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing || this.#isBehind) return;
+    this.#flushing = true;
+    this.#options.clock.soon(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#flushing = false;
+    this.#isBehind = false;
+    this.#hasRefused = false;
+    this.#encode();
+    while (!this.#isBehind) {
+      const frame = this.#frames.shift();
+      if (frame === undefined) break;
+      this.#frameBytes -= frame.length;
+      this.#connection.send(frame);
+      this.#isBehind = this.#connection.bufferedBytes > MAX_BUFFERED_BYTES;
+    }
+    if (this.#frames.length === 0) this.heldBack = 0;
+    this.#recount();
+  }
+
+  #encode(): void {
+    if (this.#unreported.length > 0) this.#reportWaiting();
+    if (this.#responses.length === 0 || this.#closed) return;
+    this.#reportTimeline();
+    const responses = this.#responses;
+    this.#responses = [];
+    this.#responseBytes = 0;
+    try {
+      for (const frame of encodeResponses(responses)) {
+        this.#frames.push(frame);
+        this.#frameBytes += frame.length;
+      }
+    } catch {
+      // The value of a response cannot be encoded.
+      this.#connection.close();
+    }
+  }
+
+  #recount(): void {
+    this.#count(this.#responseBytes + this.#frameBytes + this.#connection.bufferedBytes);
+  }
+
+  #count(given: number): void {
+    const { unread, clock } = this.#options;
+    const bytes = this.#closed ? 0 : given;
+    const wasLarge = this.#bytes > ALWAYS_ALLOWED_BYTES;
+    unread.bytes += bytes - this.#bytes;
+    this.#bytes = bytes;
+    if (wasLarge === bytes > ALWAYS_ALLOWED_BYTES) return;
+    this.#readAt = clock.now();
+    if (wasLarge) unread.large.delete(this);
+    else unread.large.add(this);
+  }
+
+  #reportWaiting(): void {
+    const ids = this.#unreported.filter(this.#options.isWaiting);
+    this.#unreported = [];
+    if (ids.length > 0) this.#responses.push({ type: "waiting", ids });
+  }
+
+  /** Puts the progress of the log before the responses. An asynchronous query can show more than its index says. */
+  #reportTimeline(): void {
+    const { timeline } = this.#options;
+    if (timeline === undefined) return;
+    const index = Math.max(this.#index, timeline.index);
+    if (index <= this.#reportedIndex) return;
+    const marks = timeline.marksAfter(this.#reportedIndex);
+    this.#responses.unshift({ type: "timeline", index, marks });
+    this.#reportedIndex = index;
+  }
+}
