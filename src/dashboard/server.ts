@@ -17,7 +17,13 @@ import { TcpClientLink } from "../transport/tcp.ts";
 import type { Credentials } from "../transport/tcp.ts";
 import { withEnvironment } from "../util/environment.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../util/ports.ts";
-import { hasForeignOrigin, hasOwnHost, matcherOf, readBody } from "../util/web.ts";
+import {
+  hasForeignOrigin,
+  hasOwnHost,
+  limitToOneRequest,
+  matcherOf,
+  readBody,
+} from "../util/web.ts";
 import { Collector } from "./collector.ts";
 import { answerGet, answerPost } from "./requests.ts";
 import type { PageAnswer, PageRequests } from "./requests.ts";
@@ -75,6 +81,7 @@ export class Dashboard {
     size: connectionLimits().web,
     timeoutMs: STRANGER_TIMEOUT_MS,
   });
+  readonly #admitted = new WeakSet<Socket>();
   readonly #collector: Collector;
   readonly #requests: PageRequests;
 
@@ -100,7 +107,10 @@ export class Dashboard {
     const client = KvClient.connect({ endpoints, link: link(), timeoutMs: TIMEOUT_MS });
     this.#collector = new Collector({ ...options, client, link, clock: systemClock });
     this.#requests = { client, allowsChanges, playground };
-    server.on("connection", (socket: Socket) => this.#strangers.enter(socket));
+    server.on("connection", (socket: Socket) => {
+      this.#strangers.enter(socket);
+      limitToOneRequest(socket, this.#admitted);
+    });
     server.on("request", (request, response) => {
       this.#serve(request, response).catch(() => response.destroy());
     });
@@ -122,7 +132,9 @@ export class Dashboard {
     const { pathname, searchParams } = new URL(request.url ?? "/", "http://localhost");
     const [, token = "", ...rest] = pathname.split("/");
     const refusal = refusalOf(request) ?? (this.#isToken(token) ? undefined : WRONG_TOKEN);
-    if (refusal !== undefined) return send(response, 403, "text/plain", `${refusal}\n`);
+    if (refusal !== undefined)
+      return send(response.setHeader("Connection", "close"), 403, "text/plain", `${refusal}\n`);
+    this.#admitted.add(request.socket);
     this.#strangers.release(request.socket);
 
     if (rest.length === 0) return redirect(response, `/${token}/`);

@@ -12,7 +12,7 @@ import { formatAddress, isLoopback, parseAddress } from "../util/address.ts";
 import { anything, checkOptions, hostAndPort, trueOrFalse } from "../util/check-options.ts";
 import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../util/ports.ts";
 import { Scope } from "../util/scope.ts";
-import { REQUEST_WITHIN_MS } from "../util/web.ts";
+import { limitToOneRequest, REQUEST_WITHIN_MS } from "../util/web.ts";
 import { Front, httpRules } from "./handler.ts";
 import type { HttpOptions } from "./handler.ts";
 
@@ -71,6 +71,9 @@ export async function serveHttp(client: KvClient, options: HttpServerOptions): P
   const admitted = new WeakSet<Socket>();
   server.maxConnections = Math.min(MAX_CONNECTIONS, clients + size);
   server.on("connection", (socket: Socket) => strangers.enter(socket));
+  server.on(tls === undefined ? "connection" : "secureConnection", (socket: Socket) =>
+    limitToOneRequest(socket, admitted),
+  );
   front.onAdmitted = (socket) => {
     if (!admitted.has(socket)) strangers.release(socket);
     admitted.add(socket);

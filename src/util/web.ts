@@ -3,6 +3,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
+import type { Socket } from "node:net";
 import { rejection } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
@@ -54,6 +55,33 @@ export function readBody(
       resolve(Buffer.concat(chunks.splice(0)));
     });
   });
+}
+
+/**
+ * Passes only the head of the first request of a new connection to its server, and discards all further data, unless the handler of this
+ * request has added the socket to `admitted` at once. The answer to a stranger must therefore close the connection.
+ *
+ * Node parses all requests that arrive together, and keeps kilobytes for each one, even if the handler destroys the socket. So a few
+ * megabytes from a stranger would fill the heap.
+ */
+export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): void {
+  const [parse] = socket.listeners("data") as ((chunk: Buffer) => void)[];
+  // Other runtimes do not parse HTTP in a listener.
+  if (parse === undefined) return;
+  /** The last characters so far, because the empty line after the head can begin there. `undefined` after the head. */
+  let before: string | undefined = "";
+  const pass = (chunk: Buffer): void => {
+    if (before === undefined) return;
+    const text = before + chunk.toString("latin1");
+    const end = /\n\r?\n/.exec(text);
+    const length = end === null ? chunk.length : end.index + end[0].length - before.length;
+    before = end === null ? text.slice(-2) : undefined;
+    parse(chunk.subarray(0, length));
+    if (admitted?.has(socket) !== true) return;
+    socket.off("data", pass).on("data", parse);
+    if (length < chunk.length) parse(chunk.subarray(length));
+  };
+  socket.off("data", parse).on("data", pass);
 }
 
 /**

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { Dashboard } from "../../src/dashboard/server.ts";
 import { connectionLimits } from "../../src/util/ports.ts";
-import { strangers } from "../support/strangers.ts";
+import { requestsParsedOf, strangers } from "../support/strangers.ts";
 
 test.each([
   ["say nothing", undefined],
@@ -21,4 +21,13 @@ test.each([
 
   expect((await fetch(page.url)).status).toBe(200);
   expect(isFollowing).toBe(true);
+});
+
+test("a connection without the token gets only one request parsed, and is told not to send more", async () => {
+  const page = await Dashboard.start({ endpoints: ["127.0.0.1:1"], allowsChanges: false, port: 0 });
+  onTestFinished(() => page.close());
+  const { port, origin } = new URL(page.url);
+
+  expect(await requestsParsedOf(Number(port), "/")).toBe(1);
+  expect((await fetch(origin)).headers.get("connection")).toBe("close");
 });

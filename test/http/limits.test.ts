@@ -10,7 +10,7 @@ import { POLL_MS } from "../../src/http/handler.ts";
 import { httpHandler, serveHttp } from "../../src/http/index.ts";
 import { testCluster } from "../../src/testing/index.ts";
 import { connectionLimits } from "../../src/util/ports.ts";
-import { manualSystemTimers, strangers } from "../support/strangers.ts";
+import { requestsParsedOf, manualSystemTimers, strangers } from "../support/strangers.ts";
 import { Caller, Members, PATIENCE, start, statusOn } from "./support.ts";
 
 const TOKEN = "a-token-of-the-test";
@@ -313,4 +313,15 @@ test("the handler works in a server of a service, with a test cluster, and answe
     status: 503,
     body: { code: "RAFT_STOPPED", outcome: "rejected" },
   });
+});
+
+test("a connection without the token gets only one request parsed (http rule 16)", async () => {
+  const token = "t".repeat(16);
+  const port = Number(new URL((await start({ token })).front.url).port);
+
+  expect(await requestsParsedOf(port, "/readyz")).toBe(1);
+  expect(await requestsParsedOf(port, "/v1/keys/get")).toBe(1);
+  expect(await requestsParsedOf(port, "/", `authorization: Bearer ${token}\r\n`)).toBeGreaterThan(
+    1,
+  );
 });

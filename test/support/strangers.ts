@@ -1,5 +1,6 @@
 /** Connections that occupy a port without ever saying who they are. */
 
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished, vi } from "vitest";
@@ -24,6 +25,26 @@ export function manualSystemTimers(): ManualTimers {
   const spy = vi.spyOn(systemClock, "setTimer").mockImplementation(clock.setTimer.bind(clock));
   onTestFinished(() => spy.mockRestore());
   return clock;
+}
+
+/** Lets `systemClock.now` return the property `now` of the result. */
+export function manualSystemTime(): { now: number } {
+  const time = { now: systemClock.now() };
+  const spy = vi.spyOn(systemClock, "now").mockImplementation(() => time.now);
+  onTestFinished(() => spy.mockRestore());
+  return time;
+}
+
+/** Sends 1,000 requests at once in one connection, and ends it. Returns how many of them a server in this process has parsed. */
+export async function requestsParsedOf(port: number, path: string, headers = ""): Promise<number> {
+  let parsed = 0;
+  const count = (): void => void (parsed += 1);
+  subscribe("http.server.request.start", count);
+  const socket = connect(port, "127.0.0.1").on("error", () => undefined);
+  socket.resume().end(`GET ${path} HTTP/1.1\r\nhost: localhost\r\n${headers}\r\n`.repeat(1000));
+  await new Promise((resolve) => socket.once("close", resolve));
+  unsubscribe("http.server.request.start", count);
+  return parsed;
 }
 
 /** Opens `count` connections. They end with the test. */
