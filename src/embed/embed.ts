@@ -3,8 +3,9 @@
 import type { EventEmitter } from "node:events";
 import { get } from "node:http";
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { text as readText } from "node:stream/consumers";
+import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
+import { isDeepStrictEqual } from "node:util";
 import { callRules } from "../client/calls.ts";
 import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
 import type { CallOptions } from "../client/options.ts";
@@ -20,6 +21,7 @@ import { Security } from "../transport/security.ts";
 import { checkOptions, isObject, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/line-logger.ts";
 import { pause, Scope } from "../util/scope.ts";
+import { sharedWork } from "../util/shared-work.ts";
 import { ALIVE, respond } from "./health-server.ts";
 import type { Answer } from "./health-server.ts";
 import { settingsOf } from "./options.ts";
@@ -162,8 +164,8 @@ function withMember(
   const ask = askingOnce(supervisor);
   const status = async (): Promise<NodeStatus> => {
     const { code, text } = await ask("/status");
-    if (code === 200) return JSON.parse(text) as NodeStatus;
-    throw supervisor.failure ?? new RaftError("RAFT_STOPPED", text.trim());
+    if (code === 200) return JSON.parse(String(text)) as NodeStatus;
+    throw supervisor.failure ?? new RaftError("RAFT_STOPPED", String(text).trim());
   };
   const member = Object.defineProperty(Object.assign(supervisor.events, { id, status }), "isHere", {
     get: () => supervisor.isHere,
@@ -172,7 +174,7 @@ function withMember(
   const paths = {
     "/healthz": () => ALIVE,
     "/readyz": () => ask("/readyz"),
-    "/metrics": () => ask("/metrics"),
+    "/metrics": sharedMetrics(supervisor),
   };
   const closeClient = client.close.bind(client);
   return Object.assign(client, {
@@ -204,7 +206,7 @@ async function untilReady(supervisor: Supervisor, ask: Ask, options: CallOptions
     if (!scope.hasEnded || signal?.aborted === true) throw error;
     const { code, text } = await ask("/status");
     const { waitingFor = "it has not caught up with a leader" } =
-      code === 200 ? (JSON.parse(text) as NodeStatus) : { waitingFor: text.trim() };
+      code === 200 ? (JSON.parse(String(text)) as NodeStatus) : { waitingFor: String(text).trim() };
     throw rejection("RAFT_TIMEOUT", `the member is not ready after ${timeoutMs} ms: ${waitingFor}`);
   } finally {
     scope.dispose();
@@ -219,6 +221,16 @@ function askingOnce(supervisor: Supervisor): Ask {
     open.set(path, answer);
     return answer;
   };
+}
+
+/** The member may send the same metrics again. Then slow readers of both answers share the bytes. */
+function sharedMetrics(supervisor: Supervisor): () => Promise<Answer> {
+  let last: Answer | undefined;
+  return sharedWork(systemClock, async () => {
+    const answer = await askMember(supervisor, "/metrics");
+    if (last === undefined || !isDeepStrictEqual(answer, last)) last = answer;
+    return last;
+  });
 }
 
 /** Asks the health server of the member, in whichever process it runs. Never rejects. */
@@ -244,7 +256,7 @@ async function answerAt(url: string, signal: AbortSignal): Promise<Answer> {
     get(url, { agent: false, signal }, resolve).on("error", reject);
   });
   const { statusCode: code = 503, headers } = response;
-  return { code, text: await readText(response), type: headers["content-type"] };
+  return { code, text: await buffer(response), type: headers["content-type"] };
 }
 
 /** Returns a link for a cluster of one, whose member has another port after each start. */

@@ -12,6 +12,8 @@ import type { RaftNode } from "../node/node.ts";
 import { Metrics } from "../metrics/index.ts";
 import { parseAddress } from "../util/address.ts";
 import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../util/ports.ts";
+import { sharedWork } from "../util/shared-work.ts";
+import { limitToOneRequest } from "../util/web.ts";
 
 /** Maximum time to wait until the member is ready, before the answer is no. */
 const READY_WITHIN_MS = 2000;
@@ -20,9 +22,14 @@ const READY_WITHIN_MS = 2000;
 const CONNECTION_TIMEOUT_MS = 5000;
 const MAX_HEADER_BYTES = 4096;
 
+/** Maximum time to read an answer that is not small. A server of the user may have no limit, and each slow reader keeps its answer in memory. */
+const READ_WITHIN_MS = 10_000;
+const SMALL_BYTES = 16 * 1024;
+
 export interface Answer {
   readonly code: number;
-  readonly text: string;
+  /** All readers share bytes, but each one needs a copy of a string. */
+  readonly text: string | Buffer;
   /** Plain text by default. */
   readonly type?: string | undefined;
 }
@@ -35,7 +42,7 @@ export const ALIVE: Answer = { code: 200, text: "ok\n" };
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */
 export async function respond(
   paths: Paths,
-  { method, url = "" }: IncomingMessage,
+  { method, url = "", socket }: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
   const path = Object.hasOwn(paths, url) ? paths[url] : undefined;
@@ -50,7 +57,11 @@ export async function respond(
       ? await path()
       : { code: 405, text: "only GET is allowed\n" };
   // The service may have answered in the meantime, for example after a time limit of its own.
-  if (!response.headersSent) response.writeHead(code, { "content-type": type }).end(text);
+  if (response.headersSent || response.destroyed) return;
+  response.writeHead(code, { "content-type": type }).end(text);
+  if (text.length <= SMALL_BYTES) return;
+  const timer = systemClock.setTimer(READ_WITHIN_MS, () => socket.destroy());
+  response.once("close", () => timer.cancel());
 }
 
 export class HealthServer {
@@ -70,10 +81,10 @@ export class HealthServer {
     const paths: Paths = {
       [`${secret}/healthz`]: () => ALIVE,
       [`${secret}/readyz`]: () => this.#readiness(),
-      [`${secret}/metrics`]: async () => {
-        const text = this.#metrics.text() + (await this.moreMetrics());
+      [`${secret}/metrics`]: sharedWork(systemClock, async () => {
+        const text = Buffer.from(this.#metrics.text() + (await this.moreMetrics()));
         return { code: 200, text, type: this.#metrics.contentType };
-      },
+      }),
       ...(secret === "" ? {} : { [`${secret}/status`]: () => this.#status() }),
     };
     const asking = new WeakSet<Socket>();
@@ -85,14 +96,15 @@ export class HealthServer {
       hasProgressed: (socket) => asking.has(socket),
     });
     this.#server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
-      // The connection ends after the first answer.
-      if (asking.has(request.socket)) return;
       asking.add(request.socket);
       // An idle connection would take the place of another one.
       response.setHeader("connection", "close");
       void respond(paths, request, response);
     });
-    this.#server.on("connection", (socket: Socket) => room.enter(socket));
+    this.#server.on("connection", (socket: Socket) => {
+      room.enter(socket);
+      limitToOneRequest(socket);
+    });
   }
 
   /**

@@ -8,7 +8,8 @@ import type { Transport } from "../interfaces/transport.ts";
 import { kvStore } from "../kv/index.ts";
 import { machinesIn } from "../kv/protocol/machines.ts";
 import type { Machine } from "../kv/protocol/machines.ts";
-import { queueMetrics, twoPhaseMetrics } from "../metrics/index.ts";
+import { readQueueMetrics } from "../metrics/queues.ts";
+import { readTwoPhaseMetrics } from "../metrics/two-phase.ts";
 import { RaftNode } from "../node/node.ts";
 import type { MemberOptions } from "../node/options.ts";
 import { fileStorage } from "../storage/file-storage.ts";
@@ -115,8 +116,9 @@ function adviceFor(error: unknown): string {
   return "";
 }
 
-/** Returns the metrics that are read from the store, without those that cannot be read at the moment. */
+/** Returns the metrics that are read from the store, without those that cannot be read at the moment. The health server shares them. */
 async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
-  const texts = [queueMetrics, twoPhaseMetrics].map((read) => read(member).catch(() => ""));
+  if (member.status().role !== "leader") return "";
+  const texts = [readQueueMetrics, readTwoPhaseMetrics].map((read) => read(member).catch(() => ""));
   return (await Promise.all(texts)).join("");
 }

@@ -1,15 +1,24 @@
 /** Tests of the HTTP server for health checks, with members in this process. */
 
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { connect } from "node:net";
+import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
-import { HealthServer } from "../../src/embed/health-server.ts";
+import { HealthServer, respond } from "../../src/embed/health-server.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { memoryStorage } from "../../src/storage/memory.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { connectionLimits } from "../../src/util/ports.ts";
 import { Journal } from "../support/journal.ts";
-import { manualSystemTimers, strangers } from "../support/strangers.ts";
+import {
+  manualSystemTime,
+  manualSystemTimers,
+  requestsParsedOf,
+  strangers,
+} from "../support/strangers.ts";
 import { Events } from "../transport/fixtures.ts";
 
 async function listen(): Promise<HealthServer> {
@@ -123,4 +132,41 @@ test("many requests in one connection cause the work of only one", async () => {
 
   expect(await text(socket)).toMatch(/^HTTP\/1\.1 200 /);
   expect(asked).toBe(1);
+});
+
+test("only the first of many requests in one connection is parsed", async () => {
+  expect(await requestsParsedOf((await listen()).port, "/healthz")).toBe(1);
+});
+
+test("expensive metrics are computed once for many requests, and again after five seconds", async () => {
+  const time = manualSystemTime();
+  const health = await listen();
+  let asked = 0;
+  health.moreMetrics = () => {
+    time.now += 1000;
+    return Promise.resolve(`computation ${(asked += 1)}`);
+  };
+
+  await Promise.all(Array.from({ length: 10 }, () => ask(health, "/metrics")));
+  expect(await ask(health, "/metrics")).toMatch(/computation 1$/);
+  time.now += 5000;
+
+  expect(await ask(health, "/metrics")).toMatch(/computation 2$/);
+});
+
+test("the handler for a server of the user disconnects a slow reader of a large answer", async () => {
+  const clock = manualSystemTimers();
+  const paths = { "/metrics": () => ({ code: 200, text: Buffer.alloc(64 * 2 ** 20) }) };
+  const server = createServer().listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
+  onTestFinished(() => void socket.destroy());
+  socket.write("GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n");
+  const [request, response] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
+  await respond(paths, request, response);
+
+  clock.advanceSync(10_000);
+
+  expect(request.socket.destroyed).toBe(true);
 });

@@ -1,5 +1,6 @@
 /** Tests `embed` and `connect` within one process. Two calls with the same folder behave like two processes. */
 
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { hostname } from "node:os";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -7,6 +8,7 @@ import { settingsOf } from "../../src/embed/options.ts";
 import { connect, MemoryNetwork, memoryStorage } from "../../src/index.ts";
 import type { EmbedOptions } from "../../src/index.ts";
 import { freePorts, occupy, temporaryFolder } from "../cli/support.ts";
+import { manualSystemTime } from "../support/strangers.ts";
 import { certificate } from "../transport/fixtures.ts";
 import { ask, Lines, start, threeMembers } from "./members.ts";
 
@@ -28,6 +30,24 @@ describe("the member of a folder (embedding rule 12)", () => {
       expect(await ask(db, "/metrics")).toContain('\nquorate_jobs{queue="mail",state="waiting"} 1');
       expect(await ask(db, "/status")).toBe("404 not found\n");
     }
+  });
+
+  test("its handler does not ask the member for each request for expensive metrics", async () => {
+    const db = await start({ data: await temporaryFolder() });
+    await db.ready();
+    const time = manualSystemTime();
+    let asked = 0;
+    const onRequest = (event: unknown): void => {
+      if (!/.\/metrics$/.test((event as { request: { path: string } }).request.path)) return;
+      asked += 1;
+      time.now += 300;
+    };
+    subscribe("http.client.request.start", onRequest);
+    onTestFinished(() => void unsubscribe("http.client.request.start", onRequest));
+
+    const answers = [await ask(db, "/metrics"), await ask(db, "/metrics")];
+
+    expect([asked, answers[1]]).toEqual([1, answers[0]]);
   });
 
   test("its events arrive with and without the member", async () => {
