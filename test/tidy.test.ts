@@ -177,6 +177,13 @@ test("the core uses no clock, timers, promises, randomness or Node modules", () 
   expect(wrong).toEqual([]);
 });
 
+test("commands print only through terminal.ts, which escapes control characters", () => {
+  const printing = sourcesIn("src/cli").filter(({ text }) =>
+    /process\.std(out|err)\.write|console\.|styleText/.test(text),
+  );
+  expect(printing.map(({ path }) => path)).toEqual(["src/cli/terminal.ts"]);
+});
+
 test("only one source file uses msgpackr", () => {
   const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr"'));
   expect(using.map(({ path }) => path)).toEqual(["src/codec/msgpack.ts"]);

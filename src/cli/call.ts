@@ -6,7 +6,7 @@ import { TcpClientLink } from "../transport/tcp.ts";
 import { clientSettings } from "./arguments.ts";
 import type { ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, exitCodeOf, withCause } from "./failures.ts";
-import { print } from "./terminal.ts";
+import { print, printError, printValue } from "./terminal.ts";
 
 /** The result of a command. */
 export interface Answer {
@@ -15,6 +15,8 @@ export interface Answer {
   readonly text?: string | undefined;
   /** A negative result. It is printed to the standard error instead of `text`, and the exit code is 1. */
   readonly problem?: string | undefined;
+  /** Whether `text` is a stored value, which a pipe must get unchanged. */
+  readonly isValue?: boolean;
   readonly exitCode?: number;
 }
 
@@ -48,10 +50,10 @@ export async function call<Client extends { close(): Promise<void> }>(
     await client.close();
   }
   if (answer === undefined) return;
-  const { json, text, problem, exitCode = problem === undefined ? 0 : 1 } = answer;
+  const { json, text, isValue = false, problem, exitCode = problem === undefined ? 0 : 1 } = answer;
   if (flags.json) print(JSON.stringify(json));
-  else if (problem !== undefined) process.stderr.write(`${problem}\n`);
-  else if (text !== undefined) print(text);
+  else if (problem !== undefined) printError(problem);
+  else if (text !== undefined) (isValue ? printValue : print)(text);
   if (exitCode !== 0) throw new Exit(exitCode);
 }
 

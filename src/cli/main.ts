@@ -5,6 +5,7 @@
  */
 
 import { runAndReport } from "./run.ts";
+import { printError } from "./terminal.ts";
 
 // LevelDB has no option for the mode of its files.
 process.umask(0o077);
@@ -12,7 +13,7 @@ process.umask(0o077);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   // The reader of the output has ended early, like `head` does.
   if (error.code === "EPIPE") process.exit(0);
-  process.stderr.write(`cannot write to standard output: ${error.message}\n`);
+  printError(`cannot write to standard output: ${error.message}`);
   process.exit(1);
 });
 

@@ -4,6 +4,7 @@ import { Command } from "commander";
 import type { CommanderError, CommandUnknownOpts } from "commander";
 import { version } from "../util/version.ts";
 import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
+import { printError } from "./terminal.ts";
 
 /** Adds the description, the operands, the options and the action to a command. */
 type Declare = (command: Command) => void;
@@ -103,12 +104,12 @@ export async function runAndReport(args: readonly string[]): Promise<number> {
   try {
     return await run(args);
   } catch (error) {
-    process.stderr.write(`${describeFailure(error)}\n`);
+    printError(describeFailure(error));
     const code = exitCodeOf(error);
     const [name = ""] = args;
     const page = (error instanceof UsageError && error.command) || name;
     const help = Object.hasOwn(COMMANDS, name) ? `quorate help ${page}` : "quorate --help";
-    if (code === 2) process.stderr.write(`Try "${help}".\n`);
+    if (code === 2) printError(`Try "${help}".`);
     return code;
   }
 }

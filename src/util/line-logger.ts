@@ -1,12 +1,13 @@
 /** A logger for standard error and files. */
 
 import type { Logger } from "../interfaces/logger.ts";
+import { visible } from "./visible.ts";
 
-/** Returns a logger that writes one line per message, with the time and the name of a member. */
+/** Returns a logger that writes one line per message, with the time and the name of a member. Control characters are escaped. */
 export function lineLogger(id: string, write: (line: string) => void): Logger {
   const log = (level: string, message: string): void =>
     // oxlint-disable-next-line no-restricted-globals -- People compare this time with other logs.
-    write(`${new Date().toISOString()} ${id} ${level} ${message}\n`);
+    write(`${new Date().toISOString()} ${visible(`${id} ${level} ${message}`)}\n`);
   return {
     info: (message) => log("info ", message),
     warn: (message) => log("warn ", message),

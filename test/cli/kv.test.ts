@@ -365,7 +365,7 @@ describe("quorate jobs", () => {
     await worked;
     const [headings, line] = (await jobs("dead", "mail")).stdout.split("\n");
     expect(headings).toMatch(/^JOB +ATTEMPTS +DIED AT +REASON$/);
-    expect(line).toMatch(/^a +1 +20\d\d-\S+Z +no address$/);
+    expect(line).toMatch(/^a +1 +20\d\d-\S+Z +no\\naddress$/);
     const endedAt = expect.stringMatching(/^20\d\d-\S+Z$/) as string;
     const first = { id: "a", data: { of: "a" }, error: "no\naddress", attempts: 1, endedAt };
     expect(await jsonOfJobs("dead", "mail")).toMatchObject([first, { id: "b" }, { id: "c" }]);

@@ -23,7 +23,7 @@ import {
 import type { ClientFlags } from "../arguments.ts";
 import { finishReplacement, hasData, replaceData } from "../../embed/data-folder.ts";
 import { describeFailure, Exit } from "../failures.ts";
-import { abortOn, print } from "../terminal.ts";
+import { abortOn, print, printError } from "../terminal.ts";
 
 export function backup(command: Command): void {
   asClient(command)
@@ -80,7 +80,7 @@ async function save(path: string, flags: ClientFlags & { readonly force?: true }
     else print(`Wrote the state at log index ${index} to ${path} (${bytes} bytes).`);
   } catch (error) {
     if (!stop.aborted) throw error;
-    process.stderr.write("The backup was interrupted.\n");
+    printError("The backup was interrupted.");
     throw new Exit(1);
   } finally {
     await close();

@@ -4,7 +4,6 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { styleText } from "node:util";
 import type { Command } from "commander";
 import { RaftError } from "../../errors.ts";
 import { systemClock } from "../../index.ts";
@@ -12,7 +11,7 @@ import { KvClient } from "../../kv/index.ts";
 import { integerOption } from "../arguments.ts";
 import { Exit } from "../failures.ts";
 import { LocalCluster } from "../local-cluster/cluster.ts";
-import { abortOn, print } from "../terminal.ts";
+import { abortOn, overwrite, print, printError, styled } from "../terminal.ts";
 
 /** Maximum duration of each step. Steps take about a second, but a busy machine needs longer. */
 const PATIENCE_MS = 30_000;
@@ -41,7 +40,7 @@ async function inTemporaryCluster(seconds: number): Promise<void> {
     await perform(cluster, seconds * 1000, stop);
   } catch (error) {
     if (!stop.aborted) throw error;
-    process.stderr.write("The demo was interrupted.\n");
+    printError("The demo was interrupted.");
     throw new Exit(1);
   } finally {
     await cluster?.stop();
@@ -80,12 +79,13 @@ async function phase(
     return `Writing to ${who}: ${count(written)} acknowledged writes, ${count(perSecond)} per second`;
   };
   const { isTTY } = process.stdout;
-  const ticker = isTTY ? setInterval(() => process.stdout.write(`\r${line()} `), 100) : undefined;
+  const ticker = isTTY ? setInterval(() => overwrite(`${line()} `), 100) : undefined;
   try {
     await delay(durationMs, undefined, { signal: stop });
   } finally {
     clearInterval(ticker);
-    print(`${isTTY ? "\r" : ""}${line()}.`);
+    if (isTTY) overwrite("");
+    print(`${line()}.`);
   }
 }
 
@@ -96,11 +96,11 @@ async function killLeader(cluster: LocalCluster, load: CounterLoad): Promise<str
   const member = cluster.member(id);
   load.longestPauseMs = 0;
   await member.kill();
-  const killed = styleText("red", `Killed the leader ${id}`);
+  const killed = styled("red", `Killed the leader ${id}`);
   print(`\n${killed} with SIGKILL (pid ${member.pid}), while clients were writing.`);
   const next = await cluster.leaderAfter(term, PATIENCE_MS);
   await load.increment("after-the-kill");
-  const leads = styleText("green", `${next.id} leads`);
+  const leads = styled("green", `${next.id} leads`);
   const pause = `No write was acknowledged for ${count(load.longestPauseMs)} ms`;
   print(`${leads} (term ${next.term}). ${pause}.\n`);
   return id;
@@ -127,11 +127,11 @@ async function check(cluster: LocalCluster, load: CounterLoad): Promise<void> {
     }
     const isRight = wrong.length === 0;
     print(
-      `  ${id}  ${isRight ? styleText("green", all) : styleText("red", `has ${wrong.length} wrong counters`)}`,
+      `  ${id}  ${isRight ? styled("green", all) : styled("red", `has ${wrong.length} wrong counters`)}`,
     );
   }
   if (problems.length > 0) throw new RaftError("RAFT_INTERNAL", problems.join("\n"));
-  print(`\n${styleText("green", "No acknowledged write was lost or applied twice.")}`);
+  print(`\n${styled("green", "No acknowledged write was lost or applied twice.")}`);
 }
 
 /** Formats a number with separators and without decimals. */

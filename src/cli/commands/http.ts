@@ -13,7 +13,7 @@ import { clientSettings, connecting, DURATION, integerOption } from "../argument
 import { contentOf, credentialsFrom, itemsOf, textOption } from "../arguments.ts";
 import type { ClientSettings } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
-import { abortOn, print } from "../terminal.ts";
+import { abortOn, print, printLog } from "../terminal.ts";
 
 const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds (default: 5000)";
 
@@ -106,7 +106,7 @@ async function serve(
 
 /** A server must survive a file that is missing or half written. */
 function reload(side: string, load: () => void): void {
-  const logger = lineLogger("http", (line) => void process.stderr.write(line));
+  const logger = lineLogger("http", printLog);
   try {
     load();
     logger.info(`has loaded its credentials for ${side}`);

@@ -7,11 +7,12 @@ import { systemClock } from "../../index.ts";
 import { KvClient, MAX_DEAD_LETTERS } from "../../kv/index.ts";
 import type { JobState, KvJobInfo, KvListedQueue } from "../../kv/index.ts";
 import { holderOf } from "../../util/holders.ts";
+import { visible } from "../../util/visible.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { addUpkeep } from "./jobs-upkeep.ts";
-import { durationOf, tableWithHeadings } from "../terminal.ts";
+import { durationOf, printError, tableWithHeadings } from "../terminal.ts";
 
 /** The output of a command. */
 interface Output extends Answer {
@@ -37,7 +38,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
         const { isEmpty = false, ...output } = await work(client);
         const problem = (isEmpty ? await absenceOf(client, queue) : undefined) ?? output.problem;
         // The JSON does not show whether the queue or only the job is missing.
-        if (parent.opts().json && problem !== undefined) process.stderr.write(`${problem}\n`);
+        if (parent.opts().json && problem !== undefined) printError(problem);
         return { ...output, problem };
       },
     );
@@ -139,9 +140,7 @@ async function show(client: KvClient, queue: string, id: string): Promise<Output
     const problem = `the job ${JSON.stringify(id)} does not exist, or has finished and is not kept any more`;
     return { problem, json: null, isEmpty: true };
   }
-  const lines = fieldsOfJob(job).map(
-    ([name, text]) => `${name}:`.padEnd(10) + text.replaceAll(/\p{Cc}+/gu, " "),
-  );
+  const lines = fieldsOfJob(job).map(([name, text]) => `${name}:`.padEnd(10) + visible(text));
   return { text: lines.join("\n"), json: jsonOf(job) };
 }
 
@@ -172,7 +171,7 @@ async function dead(client: KvClient, queue: string): Promise<Output> {
     id,
     String(attempts),
     endedAt?.toISOString() ?? "-",
-    error.replaceAll(/\s+/g, " "),
+    error,
   ]);
   const none = `The queue ${JSON.stringify(queue)} has no dead letters.`;
   const headings = ["JOB", "ATTEMPTS", "DIED AT", "REASON"];
@@ -248,7 +247,7 @@ async function pause(client: KvClient, queue: string, isPaused: boolean): Promis
 async function absenceOf(client: KvClient, queue: string): Promise<string | undefined> {
   const names = (await client.listQueues()).map(({ name }) => name);
   if (names.includes(queue)) return undefined;
-  const known = names.slice(0, MAX_NAMES).join(", ");
+  const known = visible(names.slice(0, MAX_NAMES).join(", "));
   const all = names.length > MAX_NAMES ? `${known} and others` : known;
   const advice = names.length === 0 ? "no queue exists yet" : `the queues are ${all}`;
   return `there is no queue ${JSON.stringify(queue)}: ${advice}`;

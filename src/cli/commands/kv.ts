@@ -10,11 +10,12 @@ import type {
   PutOptions,
   VersionedValue,
 } from "../../kv/index.ts";
+import { visible } from "../../util/visible.ts";
 import { asClient, integerOption } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
-import { abortOn, print } from "../terminal.ts";
+import { abortOn, print, tabbed } from "../terminal.ts";
 
 /** Options of the actions that write a value. */
 interface WriteFlags {
@@ -42,7 +43,9 @@ find out whether the write was applied, it says so. Put a key or a value that be
   const ttl = integerOption("--ttl <MS>", TTL, { min: 1, max: MAX_KEY_TTL_MS });
   parent
     .command("get <KEY>")
-    .description("print the value; exit code 1 if the key does not exist")
+    .description(
+      "print the value, unchanged unless the output is a terminal; exit code 1 if the key does not exist",
+    )
     .option("--local", LOCAL)
     .action((key, { local }) => run((client) => get(client, key, local)));
   parent
@@ -110,7 +113,8 @@ async function get(client: KvClient, key: string, isLocal = false): Promise<Answ
     const problem = `the key ${JSON.stringify(key)} does not exist`;
     return { problem, json: { key, value: null, modifiedIndex, index } };
   }
-  return { text: textOf(value), json: { key, value: jsonOf(value), modifiedIndex, index } };
+  const json = { key, value: jsonOf(value), modifiedIndex, index };
+  return { text: textOf(value), isValue: true, json };
 }
 
 async function remove(client: KvClient, key: string): Promise<Answer> {
@@ -139,7 +143,7 @@ async function range(
   isLocal = false,
 ): Promise<Answer> {
   const { index, entries, more } = await client.range(keys, consistencyOf(isLocal));
-  const lines = entries.map(({ key, value }) => `${key}\t${textOf(value)}`);
+  const lines = entries.map(({ key, value }) => tabbed(key, textOf(value)));
   if (more) lines.push("(more keys follow: raise --limit, or continue with another START)");
   const found = entries.map((entry) => ({ key: entry.key, ...versionedJson(entry) }));
   const text = lines.length === 0 ? undefined : lines.join("\n");
@@ -171,8 +175,8 @@ function eventJson({ changes, ...event }: KvEvent): object {
 
 function linesOf({ type, index, changes }: KvEvent): readonly string[] {
   const lines = changes.map((change) => {
-    const fields = [change.index, change.type, change.key];
-    return [...fields, ...(change.type === "put" ? [textOf(change.value)] : [])].join("\t");
+    const fields = [String(change.index), change.type, change.key];
+    return tabbed(...fields, ...(change.type === "put" ? [textOf(change.value)] : []));
   });
   return type === "state" ? [`keys at log index ${index}: ${lines.length}`, ...lines] : lines;
 }
@@ -183,7 +187,7 @@ function written(key: string, { index, status, previous }: KvWrite): Answer {
   const found =
     previous === undefined
       ? "it does not exist"
-      : `its value is ${textOf(previous.value)}, written at log index ${previous.index}`;
+      : `its value is ${visible(textOf(previous.value))}, written at log index ${previous.index}`;
   return { problem: `${status}: the key ${JSON.stringify(key)} was not changed; ${found}`, json };
 }
 

@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { KvClient } from "../../kv/index.ts";
 import type { KvListedLock } from "../../kv/index.ts";
 import { holderOf } from "../../util/holders.ts";
+import { visible } from "../../util/visible.ts";
 import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
@@ -75,9 +76,11 @@ interface Holder {
 async function release(client: KvClient, { name, token, owner }: Holder): Promise<Answer> {
   const entries = await client.listLocks({ name });
   const held = entries.filter(
-    (entry) => entry.token === token && (owner === undefined || processOf(entry) === owner),
+    (entry) =>
+      entry.token === token &&
+      (owner === undefined || visible(processOf(entry)) === visible(owner)),
   );
-  const [first, ...others] = new Set(held.map(processOf));
+  const [first, ...others] = new Set(held.map((entry) => visible(processOf(entry))));
   const lock = `the lock ${JSON.stringify(name)} with the token ${token}`;
   if (first !== undefined && others.length > 0)
     throw new UsageError(`several processes hold ${lock}: add ${[first, ...others].join(" or ")}`);

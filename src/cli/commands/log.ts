@@ -1,6 +1,5 @@
 /** `quorate log`: shows the log of a stopped member, and checks it for damage. */
 
-import { styleText } from "node:util";
 import type { Command } from "commander";
 import { readLog, verifyLog } from "../../admin/index.ts";
 import type { Damage, DescribedEntry, LogContent, LogVerdict } from "../../admin/index.ts";
@@ -8,7 +7,7 @@ import type { RaftError } from "../../errors.ts";
 import { integerOption } from "../arguments.ts";
 import { assertNotHalfReplaced, hasData } from "../../embed/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
-import { print, table } from "../terminal.ts";
+import { print, printError, table, tableWithHeadings } from "../terminal.ts";
 
 /** Maximum length of the description of an entry. */
 const MAX_LENGTH = 160;
@@ -53,9 +52,9 @@ async function show(path: string, { from, limit, ...flags }: LogFlags): Promise<
   if (flags.verify) return showVerdict(await verifyLog(path), flags.json);
   const content = await readLog(path, { from, limit });
   if (flags.json) print(JSON.stringify(content, (_, value: unknown) => value ?? null));
-  else print([...headOf(content), "", ...rowsOf(content.entries)].join("\n"));
+  else print([...headOf(content), "", rowsOf(content.entries)].join("\n"));
   if (content.damage.length === 0) return;
-  process.stderr.write(`The log is damaged: quorate log ${path} --verify\n`);
+  printError(`The log is damaged: quorate log ${path} --verify`);
   throw new Exit(1);
 }
 
@@ -76,10 +75,9 @@ function headOf(content: LogContent): readonly string[] {
   ]).split("\n");
 }
 
-function rowsOf(entries: readonly DescribedEntry[]): readonly string[] {
+function rowsOf(entries: readonly DescribedEntry[]): string {
   const rows = entries.map((entry) => [String(entry.index), String(entry.term), lineOf(entry)]);
-  const [headings = "", ...lines] = table([["INDEX", "TERM", "ENTRY"], ...rows]).split("\n");
-  return [styleText("bold", headings), ...lines];
+  return tableWithHeadings(["INDEX", "TERM", "ENTRY"], rows);
 }
 
 function showVerdict({ id, records, chunks, damage, failure }: LogVerdict, isJson = false): void {

@@ -32,7 +32,7 @@ import {
 } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
-import { abortOn } from "../terminal.ts";
+import { abortOn, printLog } from "../terminal.ts";
 
 const MIB = 1024 * 1024;
 
@@ -96,7 +96,7 @@ async function runProcess(settings: NodeSettings): Promise<void> {
       stopping: settings.stopWithParent
         ? parentEnds()
         : once(abortOn("SIGINT", "SIGTERM"), "abort"),
-      log: (line) => void process.stderr.write(line),
+      log: printLog,
       report: tellParent,
     });
     endSoon();
@@ -116,7 +116,7 @@ function reload({ member, readCredentials }: NodeSettings, transport: TcpTranspo
   try {
     transport.setCredentials(withEnvironment(readCredentials()));
   } catch (error) {
-    const logger = lineLogger(member.id, (line) => void process.stderr.write(line));
+    const logger = lineLogger(member.id, printLog);
     logger.error(`keeps its former credentials: ${messageOf(error)}`);
   }
 }

@@ -3,7 +3,6 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { styleText } from "node:util";
 import type { Command } from "commander";
 import { Dashboard } from "../../dashboard/server.ts";
 import { isRaftError, RaftError } from "../../errors.ts";
@@ -20,7 +19,7 @@ import { describeFailure, Exit } from "../failures.ts";
 import { LocalCluster, MEMBER_IDS, memberIds } from "../local-cluster/cluster.ts";
 import type { Leadership } from "../local-cluster/cluster.ts";
 import { LocalPlayground } from "../local-cluster/playground.ts";
-import { abortOn, print, table } from "../terminal.ts";
+import { abortOn, print, printError, styled, table } from "../terminal.ts";
 
 /** Delay before a killed member is restarted. It limits the load if the member is killed again and again. */
 const RESTART_DELAY_MS = 1000;
@@ -108,11 +107,11 @@ function openPage({ endpoints }: LocalCluster, playground: LocalPlayground): Pro
 function showLog(cluster: LocalCluster, isVerbose: boolean): void {
   cluster.on("log", (id, line) => {
     const isError = line.includes(` ${id} error `) && !line.includes("RAFT_REMOVED");
-    if (isVerbose || isError) process.stderr.write(`${line}\n`);
+    if (isVerbose || isError) printError(line);
   });
   cluster.on("waiting", (id, text) => {
     if (text === undefined) print(`${id} belongs to the cluster now.`);
-    else print(styleText("yellow", `${id} does not belong to a cluster yet: ${text}.`));
+    else print(styled("yellow", `${id} does not belong to a cluster yet: ${text}.`));
   });
 }
 
@@ -150,9 +149,9 @@ async function adjust(
     const names = add.map(({ id }) => id).join(", ");
     print(`Adding ${names} to the cluster of ${members.map(({ id }) => id).join(", ")}.`);
     const changed = await client.changeMembers({ add }, { signal: stop });
-    print(styleText("green", `The cluster has ${changed.members.length} members now.`));
+    print(styled("green", `The cluster has ${changed.members.length} members now.`));
   } catch (error) {
-    if (!stop.aborted) print(styleText("red", `No members were added: ${describeFailure(error)}`));
+    if (!stop.aborted) print(styled("red", `No members were added: ${describeFailure(error)}`));
   } finally {
     await client.close();
   }
@@ -181,7 +180,7 @@ async function run(running: Running, stop: AbortSignal): Promise<void> {
   print(`See the cluster, and kill its members:\n\n  ${page.url}\n`);
   let isExplained = false;
   const onLeader = ({ id, term }: Leadership): void => {
-    print(`${styleText("green", `${id} leads`)} (term ${term}).`);
+    print(`${styled("green", `${id} leads`)} (term ${term}).`);
     if (!isExplained) explain(cluster, cluster.member(id).pid);
     isExplained = true;
   };
@@ -190,7 +189,7 @@ async function run(running: Running, stop: AbortSignal): Promise<void> {
 
   await Promise.all(cluster.ids.map((id) => keepRunning(running, id, stop)));
   if (!stop.aborted) {
-    process.stderr.write("All members have failed.\n");
+    printError("All members have failed.");
     throw new Exit(1);
   }
   print("All members have stopped. The data is kept for the next start.");
@@ -217,15 +216,15 @@ async function keepRunning(
         failure?.code === "RAFT_CORRUPT"
           ? `The other members continue without it. To copy their data to ${id}, press Ctrl-C, delete ${join(folder, id)} and start again.`
           : "To try again, press Ctrl-C and start the cluster again.";
-      print(styleText("red", `${id} has failed and is not restarted: ${why}. ${remedy}`));
+      print(styled("red", `${id} has failed and is not restarted: ${why}. ${remedy}`));
       return;
     }
     const what = reason === 0 ? "stopped (SIGTERM)" : `killed (${reason})`;
     if (playground.isKilled(id)) {
-      print(styleText("yellow", `${id} was ${what} on the page, and can be started there.`));
+      print(styled("yellow", `${id} was ${what} on the page, and can be started there.`));
       await playground.started(id, stop);
     } else {
-      print(styleText("yellow", `${id} was ${what} and will be restarted.`));
+      print(styled("yellow", `${id} was ${what} and will be restarted.`));
       await delay(RESTART_DELAY_MS, undefined, { signal: stop }).catch(() => undefined);
     }
     if (stop.aborted) return;

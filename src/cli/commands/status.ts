@@ -2,7 +2,6 @@
 
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { styleText } from "node:util";
 import type { Command } from "commander";
 import { MemberClient } from "../../client/index.ts";
 import type { MemberStatus, RemoteStatus } from "../../client/index.ts";
@@ -15,6 +14,7 @@ import type { Credentials } from "../../transport/tcp.ts";
 import { PRIVATE_FILE } from "../../util/folders.ts";
 import { sizeOf } from "../../util/sizes.ts";
 import { version } from "../../util/version.ts";
+import { visible } from "../../util/visible.ts";
 import {
   asClient,
   assertAbsent,
@@ -25,7 +25,7 @@ import {
 } from "../arguments.ts";
 import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
-import { durationOf, print, table } from "../terminal.ts";
+import { durationOf, print, printError, styled, table } from "../terminal.ts";
 
 /** The answer of an endpoint, or of a member with its own address as `endpoint`. */
 export type Report =
@@ -74,9 +74,9 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
   const reports = await askAll(settings);
   print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
   const late = flags.json ? [] : await lateTransactions(reports, settings);
-  if (late.length > 0) print(styleText("yellow", lateText(late)));
+  if (late.length > 0) print(styled("yellow", lateText(late)));
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
-  for (const problem of problems) process.stderr.write(`${problem}\n`);
+  for (const problem of problems) printError(problem);
   if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
 }
 
@@ -247,7 +247,7 @@ async function lateTransactions(
 }
 
 function lateText(late: readonly KvListedTwoPhase[]): string {
-  const sources = [...new Set(late.flatMap(({ pending }) => pending))].join(", ");
+  const sources = visible([...new Set(late.flatMap(({ pending }) => pending))].join(", "));
   const age = durationOf(late[0]?.ageMs ?? 0);
   const text =
     late.length === 1
@@ -308,21 +308,21 @@ export function clockErrorOf(errorMs: number): string {
 }
 
 function decorate(line: string, reply: Report | undefined): string {
-  if (reply === undefined) return styleText("bold", line);
-  if ("error" in reply) return styleText("red", `${line} (${describeFailure(reply.error)})`);
+  if (reply === undefined) return styled("bold", line);
+  if ("error" in reply) return styled("red", `${line} (${describeFailure(reply.error)})`);
   const { role, waitingFor, space = "ok", disk } = reply.status;
-  if (waitingFor !== undefined) return styleText("yellow", `${line} (waits: ${waitingFor})`);
+  if (waitingFor !== undefined) return styled("yellow", `${line} (waits: ${waitingFor})`);
   const { id, members } = reply.status;
   const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
   if (errorMs !== undefined && space === "ok")
-    return styleText("yellow", `${line} (its clock is ${clockErrorOf(errorMs)})`);
+    return styled("yellow", `${line} (its clock is ${clockErrorOf(errorMs)})`);
   if (space === "low")
-    return styleText(
+    return styled(
       "yellow",
       `${line} (room for only ${sizeOf(Math.max(0, disk?.roomBytes ?? 0))} more)`,
     );
-  if (space !== "ok") return styleText("red", `${line} (no room for new data)`);
-  return role === "leader" ? styleText("green", line) : line;
+  if (space !== "ok") return styled("red", `${line} (no room for new data)`);
+  return role === "leader" ? styled("green", line) : line;
 }
 
 // `quorate report`: collects what a maintainer needs to understand a problem, without keys and values.
