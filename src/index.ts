@@ -22,7 +22,7 @@ export type {
 } from "./interfaces/members.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";
-export type { NodeOptions } from "./node/node.ts";
+export type { NodeOptions, RepairOptions } from "./node/node.ts";
 export type { CompletionHandler } from "./interfaces/results.ts";
 export { Topics, Wait } from "./interfaces/waiting.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
@@ -30,6 +30,13 @@ export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Answered, Applied } from "./interfaces/results.ts";
 export type { DurableState, LeaderTask, LedCluster } from "./interfaces/state-machine.ts";
 export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";
+export type {
+  Difference,
+  MemberVerdict,
+  Repaired,
+  StateRecord,
+  Verification,
+} from "./interfaces/verification.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
 export type { Storage } from "./interfaces/storage.ts";
 export { MemoryNetwork } from "./transport/memory.ts";

@@ -28,6 +28,8 @@ export function observed<Result, Query, Answer>(
         return durable.flush(index);
       },
       unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
+      readNote: () => durable.readNote?.(),
+      saveNote: async (note) => await durable.saveNote?.(note),
       close: () => durable.close(),
     },
     apply(commands, maxBytes) {

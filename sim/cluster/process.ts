@@ -407,6 +407,7 @@ function startNode({
     transport,
     clock,
     snapshot: schedule.snapshot,
+    verifyEveryMs: schedule.verifyEveryMs ?? 0,
     ...(schedule.inbox === undefined ? {} : { limits: schedule.inbox }),
     random: () => rng.fraction(),
   });

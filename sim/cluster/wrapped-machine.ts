@@ -16,6 +16,7 @@ export function wrapped<Result, Query, Answer>(
     checkCommand: (payload) => machine.checkCommand?.(payload),
     query: (...asked) => machine.query(...asked),
     stamper: machine.stamper?.bind(machine),
+    records: machine.records?.bind(machine),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
   };

@@ -223,11 +223,18 @@ export function textOf(message: PeerMessage): string {
     case "SpaceReport":
       return message.level;
     case "StateRequest":
+    case "RepairRequest":
       return `needs the state at ${message.minIndex}`;
     case "ReadIndex":
       return `request ${message.request}${message.lease ? ", lease" : ""}`;
     case "ReadIndexResponse":
       return `request ${message.request}, index ${message.index}, commit ${message.leaderCommit}`;
+    case "ChecksumRequest":
+      return `check ${message.number} at ${message.index}`;
+    case "ChecksumReport":
+      return message.problem ?? (message.checksum === undefined ? "working" : "done");
+    case "Verdict":
+      return message.verification.outcome;
     case "TimeoutNow":
     case "ClockQuestion":
     case "ClockReport":

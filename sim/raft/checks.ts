@@ -77,7 +77,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     const expected = this.#stateAt(index)?.records;
     const machine = checksumMachine(memoryTables());
     await machine.restore(inTurn(chunks));
-    if (expected !== undefined && areSame(expected, await machine.records())) return;
+    if (expected !== undefined && areSame(expected, await machine.contents())) return;
     const text = `${view.id} has a snapshot at ${index} that differs from the committed state`;
     this.#ghost.report("S14", text, view.slot);
   }

@@ -24,7 +24,7 @@ const bytesCodec: ValueCodec<Uint8Array> = {
 
 export interface ChecksumMachine extends StateMachine<number, undefined, number> {
   /** Returns the whole state. */
-  records(): Promise<Records>;
+  contents(): Promise<Records>;
 }
 
 /** Returns a machine whose results and answers are the current checksum. */
@@ -36,7 +36,8 @@ export function checksumMachine(tables: Tables): ChecksumMachine {
     snapshot: () => tables.snapshot(),
     restore: (chunks) => tables.restore(chunks),
     durable: tables.durable,
-    async records() {
+    records: () => tables.records(),
+    async contents() {
       const records = new Map<string, Uint8Array>();
       for await (const [key, value] of table.range()) records.set(key, value);
       return records;

@@ -2,7 +2,7 @@
  * Checks of messages. When a node sends a message, the state that the message reveals must be valid and on its disk.
  * S2: one vote per term. S3: terms never decrease. S10: acknowledged entries are durable. S22: messages are
  * well-formed. S25: no message reveals a write that has failed, and once the process knows of the failure, it sends
- * nothing more. S29: a member without a log neither votes nor asks for votes.
+ * nothing more. S29: a member without a log neither votes nor asks for votes. S54: no comparison of the states finds a difference.
  *
  * When a message is delivered, it must equal the one that was sent (S23).
  */
@@ -10,6 +10,8 @@
 import type { AppendEntries } from "../../src/core/message.ts";
 import type { EntryId, NodeId, Term } from "../../src/core/types.ts";
 import type { FoundingMessage, PeerMessage } from "../../src/interfaces/transport.ts";
+import type { Verification } from "../../src/interfaces/verification.ts";
+import { describeVerification } from "../../src/node/verification/verdict.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, sameEntry } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
@@ -41,6 +43,9 @@ export class MessageChecks {
     if (view === undefined) return;
     // The comparison of clocks has nothing to do with terms and disks, and never rests.
     if (message.type === "ClockQuestion" || message.type === "ClockReport") return;
+    // The same holds for the comparison of states. Its terms only name a check.
+    if (message.type === "ChecksumRequest" || message.type === "ChecksumReport") return;
+    if (message.type === "Verdict") return this.#checkVerdict(view, message.verification);
     const { slot } = view;
     if (this.#failed.get(slot)?.isKnown === true) this.#checkSilence(view, message);
     if (message.type === "Founding") return this.#checkFounding(view, message);
@@ -126,9 +131,15 @@ export class MessageChecks {
     this.#ghost.report("L5", text, view.slot);
   }
 
+  /** S54. */
+  #checkVerdict(view: NodeView, verification: Verification): void {
+    if (verification.outcome === "different" || verification.outcome === "no-majority")
+      this.#ghost.report("S54", describeVerification(verification), view.slot);
+  }
+
   /** S25. Snapshot chunks are allowed, because they do not depend on the failed write. */
   #checkSilence(view: NodeView, { type }: PeerMessage): void {
-    if (type === "SnapshotChunk" || type === "SnapshotChunkResponse" || type === "StateRequest")
+    if (["SnapshotChunk", "SnapshotChunkResponse", "StateRequest", "RepairRequest"].includes(type))
       return;
     const text = `${view.id} sends a ${type} after one of its disk writes has failed`;
     this.#ghost.report("S25", text, view.slot);

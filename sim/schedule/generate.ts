@@ -120,6 +120,9 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     disk: drawDisk(rng("disk"), profile),
     ...state,
     ...(profile !== "calm" && rng("reports").chance(700_000) ? { reportsCrashes: true } : {}),
+    ...(rng("checks").chance(300_000)
+      ? { verifyEveryMs: rng("check times").between(200, 3000) }
+      : {}),
     clients,
     faults,
     ...(profile !== "calm" && allowsLeases({ clocks, faults })

@@ -216,6 +216,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, stateOnDisk: undefined },
     { ...schedule, stateOnDisk: schedule.stateOnDisk && {} },
     { ...schedule, reportsCrashes: undefined },
+    { ...schedule, verifyEveryMs: undefined },
     { ...schedule, clocks },
     { ...schedule, snapshot: {} },
     { ...schedule, inbox: {} },
@@ -257,6 +258,7 @@ function oddities({
     differences(disk, PLAIN_DISK) +
     (stateOnDisk === undefined ? 0 : 1 + Object.keys(stateOnDisk).length) +
     Number(rest.reportsCrashes === true) +
+    Number(rest.verifyEveryMs !== undefined) +
     clocks.reduce((sum, clock) => sum + differences(clock, PLAIN_CLOCK), 0) +
     clients.reduce((sum, client) => sum + 1 + differences(client, PLAIN_CLIENT), 0) +
     rest.operations.reduce((sum, each) => sum + differences(each, plainOperation(each)), 0) +

@@ -44,6 +44,8 @@ export interface Schedule {
   readonly stateOnDisk?: StateModel | undefined;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
   readonly reportsCrashes?: boolean | undefined;
+  /** Time between two comparisons of the members' states. Without it, there are none. */
+  readonly verifyEveryMs?: number | undefined;
   /** The clocks, one per node. */
   readonly clocks: readonly ClockModel[];
   readonly clients: readonly ClientPlan[];

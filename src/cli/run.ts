@@ -65,6 +65,14 @@ export const COMMANDS: Readonly<
     "show transactions across databases that are decided, but not finished",
     async () => (await import("./commands/two-phase.ts")).twoPhase,
   ],
+  verify: [
+    "check that all members have the same state",
+    async () => (await import("./commands/verify.ts")).verify,
+  ],
+  repair: [
+    "give a member whose state is wrong that of the others",
+    async () => (await import("./commands/verify.ts")).repair,
+  ],
   log: [
     "show the log of a stopped member, and check it for damage",
     async () => (await import("./commands/log.ts")).log,

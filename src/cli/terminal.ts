@@ -52,6 +52,7 @@ function forTerminal(text: string): string {
 
 /** Returns a duration in the unit that fits. */
 export function durationOf(ms: number): string {
+  if (ms >= 7_200_000) return `${Math.round(ms / 3_600_000)} h`;
   return ms < 1000 ? `${ms} ms` : `${Math.round(ms / 1000)} s`;
 }
 

@@ -6,8 +6,10 @@
  * other run concurrently and can take effect in any order.
  */
 
+import { unpackChecked } from "../codec/rules.ts";
+import { verificationRule } from "../codec/verification.ts";
 import type { LogIndex } from "../core/types.ts";
-import { RaftError, rejection } from "../errors.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type {
   AnswerOf,
@@ -19,6 +21,7 @@ import type {
   ResultOf,
 } from "../interfaces/results.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { Verification } from "../interfaces/verification.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
@@ -28,6 +31,8 @@ import type { MemberRequest } from "../protocol/requests.ts";
 import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
 import { membersFrom, statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
+
+const VERIFY_TIMEOUT_MS = 3_600_000;
 
 /**
  * A client of a state machine whose members were started with `withClients`. It can run in any process that reaches them.
@@ -180,6 +185,32 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
     await this.#changeMembers({ type: "transfer", target, from }, { ...options, timeoutMs });
   }
 
+  /**
+   * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile. It needs the role
+   * of an operator, and a state machine with the method `records`. A large state takes minutes, so `timeoutMs` is an hour by default, once a
+   * leader has answered. Rejects with `RAFT_INVALID_COMMAND` if the leader has version 0.2.0.
+   */
+  async verify(options: CallOptions = {}): Promise<Verification> {
+    await this.waitForLeader(options);
+    const { timeoutMs = VERIFY_TIMEOUT_MS, signal } = options;
+    const query = encodeMemberRequest({ type: "verify" });
+    try {
+      return await this.#calls.run(
+        { type: "members", query, repetition: query },
+        acceptVerification,
+        { timeoutMs, signal },
+      );
+    } catch (cause) {
+      if (isRaftError(cause, "RAFT_TIMEOUT"))
+        throw rejection(cause.code, `the check has not ended within ${timeoutMs} ms`);
+      if (!isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
+      throw rejection(
+        cause.code,
+        "the leader is too old to compare states: upgrade it, or let a newer member lead",
+      );
+    }
+  }
+
   /** Closes all connections. Unfinished calls reject with `RAFT_STOPPED`. Can be called more than once. */
   async close(): Promise<void> {
     await this.#calls.close();
@@ -230,4 +261,8 @@ function acceptAnswer<Answer>(
 
 function acceptMembers(index: LogIndex, value: unknown): MembersChanged {
   return { index, members: membersFrom(value) };
+}
+
+function acceptVerification(_: LogIndex, value: unknown): Verification {
+  return unpackChecked(verificationRule, "result of a check", value);
 }

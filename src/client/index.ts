@@ -12,6 +12,12 @@ export type {
   MemberStatus,
   NewMember,
 } from "../interfaces/members.ts";
+export type {
+  Difference,
+  MemberVerdict,
+  Repaired,
+  Verification,
+} from "../interfaces/verification.ts";
 
 export { withClients } from "../server/with-clients.ts";
 export type { MachineWithClients, WithClientsOptions } from "../server/with-clients.ts";

@@ -1,14 +1,18 @@
-/** A client for one certain member: its status, its diagnostics and its backups. */
+/** A client for one certain member: its status, its diagnostics, its backups and its repair. */
 
 import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
+import { unpackChecked } from "../codec/rules.ts";
+import { repairedRule } from "../codec/verification.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { TO_MEMBER } from "../interfaces/transport.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
+import type { Repaired } from "../interfaces/verification.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import { statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
+import { identifier, listOf, throwIfInvalid } from "../util/check-options.ts";
 import { onAbort, pause, Scope } from "../util/scope.ts";
 import { Calls } from "./calls.ts";
 import { connectOnce } from "./member-connection.ts";
@@ -75,9 +79,7 @@ export class MemberClient implements AsyncDisposable {
 
   /** Returns `RaftNode.diagnostics` of the member, in the form of its version. Rejects with an error of the link, or with `RAFT_TIMEOUT`. */
   async diagnostics(id?: string): Promise<unknown> {
-    const connection = await (id === undefined
-      ? connectOnce(this.#address, this.#calls.settings)
-      : this.#connectTo(id));
+    const connection = await this.#connectToOne(id);
     try {
       const { value } = await connection.request({ type: "diagnose" });
       return JSON.parse(String(value));
@@ -107,6 +109,25 @@ export class MemberClient implements AsyncDisposable {
     } catch (error) {
       connection.close();
       throw error;
+    }
+  }
+
+  /**
+   * Replaces the state of the member by that of another one, like `RaftNode.repair`. It needs the role of an operator. The call lasts as long as the
+   * member responds. If the connection is lost, the repair goes on.
+   */
+  async repair(
+    id?: string,
+    { from }: { readonly from?: readonly string[] | undefined } = {},
+  ): Promise<Repaired> {
+    if (from !== undefined) throwIfInvalid(listOf("names", identifier)("from", from));
+    const connection = await this.#connectToOne(id);
+    try {
+      const query = encodeMemberRequest({ type: "repair", from });
+      const { value } = await connection.request({ type: "members", query });
+      return unpackChecked(repairedRule, "result of a repair", value);
+    } finally {
+      connection.close();
     }
   }
 
@@ -158,6 +179,12 @@ export class MemberClient implements AsyncDisposable {
       call.dispose();
     }
     throw new RaftError("RAFT_TIMEOUT", `no answer from ${id} within ${timeoutMs} ms`, { cause });
+  }
+
+  #connectToOne(id: string | undefined): Promise<MemberConnection> {
+    return id === undefined
+      ? connectOnce(this.#address, this.#calls.settings)
+      : this.#connectTo(id);
   }
 
   /** Connects to the member `id` through the one at the address, which answers itself if it cannot pass the connection on. */

@@ -19,12 +19,13 @@ import type { RaftState } from "./state.ts";
 import type { LogIndex } from "./types.ts";
 
 /**
- * Switches to a snapshot that this server has taken, and compacts the log in the same write. Ignores an older snapshot.
+ * Switches to a snapshot that this server has taken, and compacts the log in the same write. Ignores an older snapshot. One at the same
+ * index replaces the present one, because the state may have been repaired.
  */
 export function onSnapshotTaken(state: RaftState, input: Input & { type: "snapshotTaken" }): void {
   const { id, index, time } = input;
   assert(index <= state.lastApplied, "a snapshot contains only applied entries");
-  if (index <= state.snapshot.lastIncluded.index) return;
+  if (index < state.snapshot.lastIncluded.index) return;
 
   const term = termAt(state.log, index);
   assert(term !== undefined, "applied entries after the last snapshot are in the log");

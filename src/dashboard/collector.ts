@@ -7,7 +7,7 @@ import type { ClientLink, Clock, MemberStatus, Timer } from "../index.ts";
 import { STORE_NAME } from "../kv/index.ts";
 import type { KvClient } from "../kv/index.ts";
 import { readLocks, readQueues, readTwoPhase } from "./lists.ts";
-import { answerOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
+import { answerOf, checkOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
 import type { DashboardState, LockList, Playground, QueueState, TwoPhaseList } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 
@@ -99,6 +99,7 @@ export class Collector {
       allowsChanges,
       stateMachine: name === undefined ? undefined : { name, isStore: name === STORE_NAME },
       members,
+      check: checkOf(this.#probes),
       spans: this.#timeline.spans,
       notes: this.#timeline.notes,
       load: this.#load.points,

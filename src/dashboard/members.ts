@@ -4,7 +4,7 @@ import { MemberClient } from "../client/index.ts";
 import type { RemoteStatus } from "../client/index.ts";
 import { isRaftError, messageOf } from "../errors.ts";
 import type { ClientLink, Clock, MemberStatus } from "../index.ts";
-import type { Control, Member } from "./state.ts";
+import type { Control, Member, StateCheck } from "./state.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";
 
@@ -40,6 +40,22 @@ export function stateMachineOf(
 ): string | undefined {
   const statuses = known.flatMap((member) => answerOf(member, answers)?.status ?? []);
   return (leaderOf(statuses) ?? statuses[0])?.stateMachine;
+}
+
+/** Returns the last comparison of the states that any member knows of. */
+export function checkOf(answers: readonly Answer[]): StateCheck | undefined {
+  const [last] = answers
+    .flatMap(({ status }) => status?.verification ?? [])
+    .toSorted((a, b) => b.term - a.term || b.number - a.number);
+  if (last === undefined) return undefined;
+  const namesWith = (wanted: string) =>
+    last.members.flatMap(({ id, result }) => (result === wanted ? id : []));
+  return {
+    outcome: last.outcome,
+    time: last.time,
+    differing: namesWith("differs"),
+    unchecked: namesWith("unchecked"),
+  };
 }
 
 /** Returns the leader with the highest term: an older one may not know yet that it was replaced. */

@@ -53,6 +53,16 @@ export interface Member {
   readonly control: Control | undefined;
 }
 
+/** The last comparison of the members' states. */
+export interface StateCheck {
+  readonly outcome: "equal" | "different" | "no-majority" | "incomplete";
+  /** Its end by the clock of the leader, in milliseconds since 1970. */
+  readonly time: number;
+  /** Names of members. */
+  readonly differing: readonly string[];
+  readonly unchecked: readonly string[];
+}
+
 /** Something that has happened in the cluster. */
 export interface Note {
   readonly at: number;
@@ -171,6 +181,7 @@ export interface DashboardState {
   /** The state machine of the cluster, or `undefined` if no member has answered yet. Only the store has keys, locks and queues. */
   readonly stateMachine: { readonly name: string; readonly isStore: boolean } | undefined;
   readonly members: readonly Member[];
+  readonly check: StateCheck | undefined;
   /** The last minutes of each member, by its id. */
   readonly spans: Readonly<Record<string, readonly Span[]>>;
   /** The latest ones, the newest first. */

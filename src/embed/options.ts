@@ -30,7 +30,10 @@ import type { Machines, MemberSettings } from "./member.ts";
 /** Options of `embed`. All of them are optional. An option takes precedence over its environment variable. */
 export interface EmbedOptions
   extends
-    Pick<MemberOptions, "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot">,
+    Pick<
+      MemberOptions,
+      "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot" | "verifyEveryMs"
+    >,
     Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
     Pick<KvStoreOptions, "commandTimeoutMs" | "watchHistoryBytes">,
     TcpTransportOptions,
@@ -108,6 +111,7 @@ const rules: Rules<keyof EmbedOptions> = {
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
   snapshot: anything,
+  verifyEveryMs: anything,
   commandTimeoutMs: anything,
   watchHistoryBytes: anything,
   quotaBytes: anything,
@@ -134,7 +138,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
 
   const { machines, secret, tls, revoked, listen, insecure, maxClients, quotaBytes, reserveBytes } =
     given;
-  const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot } = given;
+  const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot, verifyEveryMs } = given;
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
   return {
     data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
@@ -151,6 +155,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
       electionTimeoutMs,
       heartbeatIntervalMs,
       snapshot,
+      verifyEveryMs,
     },
     tcp: { listen, secret, tls, revoked, insecure, maxClients },
     transport: given.transport,

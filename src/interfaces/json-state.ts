@@ -2,6 +2,7 @@
 
 import { rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
+import type { StateRecord } from "./verification.ts";
 import type { Wait } from "./waiting.ts";
 
 declare const COMMAND: unique symbol;
@@ -78,6 +79,7 @@ export function jsonState<State extends object, Command, Result, Query = void, A
       options.query === undefined
         ? (structuredClone(state) as unknown as Answer)
         : options.query(state, query),
+    records: () => recordsOf(JSON.parse(JSON.stringify(state)) as object),
     async *snapshot() {
       yield Buffer.from(JSON.stringify(state));
     },
@@ -94,6 +96,24 @@ export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
   const text = JSON.stringify(command) as string | undefined;
   if (text !== undefined) return Buffer.from(text) as Uint8Array as JsonCommand<Command>;
   throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON, not ${typeof command}`);
+}
+
+/** Each field of the state is a key. A field with an object has a key for each of its own fields instead, such as `seats.A1`. */
+function* recordsOf(state: object): Generator<StateRecord> {
+  for (const [name, value] of Object.entries(state) as [string, unknown][]) {
+    const isMap = typeof value === "object" && value !== null && !Array.isArray(value);
+    const fields = isMap ? Object.entries(value) : [];
+    if (fields.length === 0) yield [`state/${name}`, JSON.stringify(value, sorted)];
+    for (const [key, item] of fields) yield [`state/${name}.${key}`, JSON.stringify(item, sorted)];
+  }
+}
+
+/** A restart can change the order of fields, because it forgets those that are `undefined`. */
+function sorted(_: string, value: unknown): unknown {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
+  return Object.fromEntries(
+    Object.entries(value).toSorted(([left], [right]) => (left < right ? -1 : 1)),
+  );
 }
 
 /** Returns `undefined` if the bytes are not JSON: an exception would stop every member, again after each restart. */

@@ -2,6 +2,7 @@
 
 import type { LogIndex } from "../core/types.ts";
 import type { Logger } from "./logger.ts";
+import type { StateRecord } from "./verification.ts";
 import type { Wait } from "./waiting.ts";
 
 /** A committed command. */
@@ -80,6 +81,14 @@ export interface StateMachine<
   snapshot(): AsyncIterable<Uint8Array>;
   /** Replaces the whole state with a snapshot. The chunks have other sizes than those of `snapshot`. */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /**
+   * Returns the replicated state as records, so that the members can compare it (see `RaftNode.verify`). Equal states must give equal records on
+   * all members and in all versions of your program.
+   *
+   * An array or a generator is read at once, and can have any order. For a large state, yield pages from an `async` generator, in the order
+   * of their paths. Like `snapshot`, it must capture the state before its first `yield`. An exception only leaves this member unchecked.
+   */
+  records?: (() => Iterable<StateRecord> | AsyncIterable<readonly StateRecord[]>) | undefined;
   /** Only needed if the state machine keeps its state on disk. */
   readonly durable?: DurableState | undefined;
   /**
@@ -184,6 +193,24 @@ export interface DurableState {
    * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.
    */
   discard?(): Promise<void>;
+  /**
+   * Returns the last bytes of `saveNote`, unless `restore` has replaced the state since.
+   *
+   * @internal
+   */
+  readNote?(): Uint8Array | undefined;
+  /**
+   * Keeps a few bytes next to the state. They are not replicated.
+   *
+   * @internal
+   */
+  saveNote?(note: Uint8Array): Promise<void>;
+  /**
+   * Makes the next snapshot leave out damaged records, instead of failing.
+   *
+   * @internal
+   */
+  skipDamage?(): void;
   /** Waits for running operations and releases all resources. What was not flushed may be lost. */
   close(): Promise<void>;
 }
@@ -205,6 +232,12 @@ export interface CapturedState {
   readonly time: number;
   /** The chunks that `StateMachine.restore` accepts. They can be read only once. */
   readonly chunks: AsyncIterable<Uint8Array>;
+}
+
+/** The content of a backup file. */
+export interface Backup extends CapturedState {
+  /** When the backup was made, in milliseconds since 1970. */
+  readonly createdAt: number;
 }
 
 /** The name of a state machine that has none. */

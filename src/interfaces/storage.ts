@@ -2,6 +2,7 @@
 
 import type { FoundingRecord } from "../core/founding.ts";
 import type { Entry, LogIndex, SnapshotMeta, StoredState, Write } from "../core/types.ts";
+import type { Backup } from "./state-machine.ts";
 
 /** The member that the data belongs to. The first `open` stores it; each later one compares it. */
 export interface StorageIdentity {
@@ -112,6 +113,9 @@ export interface Storage {
    * has an entry, and not again before an earlier call has resolved.
    */
   recordFounding(record: FoundingRecord): Promise<void>;
+
+  /** Saves a backup next to the log before a repair replaces the state. Resolves with its place, for people. Without it, the former state is lost. */
+  keepAside?(backup: Backup): Promise<string>;
 
   /** Waits for running operations and releases all resources. Calls after the first have no further effect. */
   close(): Promise<void>;

@@ -1,6 +1,7 @@
 /** Ordered tables, in which a state machine can keep its state: in memory, or in a database on the member's disk. */
 
 import type { StateMachine } from "./state-machine.ts";
+import type { StateRecord } from "./verification.ts";
 
 /** Keys between two bounds, in the order of UTF-16 code units. */
 export interface KeyRange {
@@ -62,7 +63,7 @@ export interface TableMemory {
 
 /**
  * All tables of one state machine. They change together: in a snapshot and after a restart, all of them have the state at the same
- * log index. A state machine that keeps its whole state in tables takes three of its members from here:
+ * log index. A state machine that keeps its whole state in tables takes four of its members from here:
  *
  * ```ts
  * function register(tables: Tables): StateMachine {
@@ -72,6 +73,7 @@ export interface TableMemory {
  *     query: () => values.get("last"),
  *     snapshot: () => tables.snapshot(),
  *     restore: (chunks) => tables.restore(chunks),
+ *     records: () => tables.records(),
  *     durable: tables.durable,
  *   };
  * }
@@ -85,6 +87,8 @@ export interface Tables extends Pick<StateMachine, "snapshot" | "restore" | "dur
    * Throws `RAFT_INVALID_OPTION`.
    */
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value>;
+  /** Returns all records as they are when the first page is requested, for `StateMachine.records`. Tables on disk read them from there. */
+  records(): AsyncIterable<readonly StateRecord[]>;
   /** @internal */
   readonly memory?: TableMemory | undefined;
 }

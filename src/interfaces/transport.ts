@@ -6,6 +6,7 @@ import type { LogIndex, NodeId, SnapshotMeta, Term } from "../core/types.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { SpaceLevel } from "./storage.ts";
+import type { Checksum, Verification } from "./verification.ts";
 
 /** Part of a snapshot for a follower (InstallSnapshot, figure 13). The node handles it without the core. */
 export interface SnapshotChunk {
@@ -44,6 +45,11 @@ export interface StateRequest {
   readonly term: Term;
   /** Minimum log index of the state. */
   readonly minIndex: LogIndex;
+}
+
+/** Like `StateRequest`, but a member in quarantine answers it too, because an operator has chosen its state. Revision 2. */
+export interface RepairRequest extends Omit<StateRequest, "type"> {
+  readonly type: "RepairRequest";
 }
 
 /** Tells the leader how much space the sender has on its disk. */
@@ -87,15 +93,48 @@ export interface FoundingMessage {
   readonly state: FoundingState;
 }
 
-/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, and founding. */
+/** Asks a member for the checksum of its state at a log index. The leader repeats it until it has the result. */
+export interface ChecksumRequest {
+  readonly type: "ChecksumRequest";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** The term of the leader, and the number of the check, from 1. */
+  readonly term: Term;
+  readonly number: number;
+  readonly index: LogIndex;
+}
+
+/** Answers a `ChecksumRequest`. It has a checksum or a problem when the work has ended. With the number 0, it asks for a new check. */
+export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index"> {
+  readonly type: "ChecksumReport";
+  /** Rises as long as the work goes on. */
+  readonly progress: number;
+  readonly checksum?: Checksum | undefined;
+  readonly problem?: string | undefined;
+}
+
+/** Tells a member the result of the last check. */
+export interface VerdictMessage {
+  readonly type: "Verdict";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly verification: Verification;
+}
+
+/** The messages of revision 2. */
+export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
+
+/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, verification, and founding. */
 export type PeerMessage =
   | Message
   | SnapshotChunk
   | SnapshotChunkResponse
   | StateRequest
+  | RepairRequest
   | SpaceReport
   | ClockQuestion
   | ClockReport
+  | VerificationMessage
   | FoundingMessage;
 
 /** The introduction of a member when a connection is opened. */
@@ -112,6 +151,8 @@ export interface PeerIdentity {
   readonly formatVersion: number;
   /** The name of its state machine. */
   readonly stateMachine: string;
+  /** The kinds of messages that it understands: 2 from version 0.3.0 on. If it is missing, it counts as 1. */
+  readonly revision?: number | undefined;
 }
 
 /** A member to which the transport keeps a connection. */

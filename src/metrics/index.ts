@@ -101,6 +101,31 @@ export class Metrics {
     "quorate_snapshots_total",
     "Snapshots that the member has taken, or has restored from another member.",
   );
+  readonly #verified = new Metric(
+    "gauge",
+    "quorate_verification_timestamp_seconds",
+    "Time at which the members have last compared their states, in seconds since 1970.",
+  );
+  readonly #statesEqual = new Metric(
+    "gauge",
+    "quorate_states_equal",
+    "0 if the last comparison has found members with different states, otherwise 1.",
+  );
+  readonly #unchecked = new Metric(
+    "gauge",
+    "quorate_unchecked_members",
+    "Members that were old, slow or absent in the last comparison.",
+  );
+  readonly #differs = new Metric(
+    "gauge",
+    "quorate_state_differs",
+    "1 if the state of the member differs from that of the majority.",
+  );
+  readonly #quarantined = new Metric(
+    "gauge",
+    "quorate_quarantined",
+    "1 if the member answers no clients, because it has differed twice.",
+  );
   readonly #certificateEnd = new Metric(
     "gauge",
     "quorate_certificate_expiry_timestamp_seconds",
@@ -153,6 +178,13 @@ export class Metrics {
       this.#clocksAgree.set({ member }, Number(isAgreed));
     },
     "quorate:snapshot": ({ member, type }) => this.#snapshots.add({ member, type }),
+    "quorate:verification": ({ member, outcome, time, differs, isQuarantined, unchecked }) => {
+      this.#verified.set({ member }, time / 1000);
+      this.#statesEqual.set({ member }, Number(outcome === "equal" || outcome === "incomplete"));
+      this.#unchecked.set({ member }, unchecked);
+      this.#differs.set({ member }, Number(differs));
+      this.#quarantined.set({ member }, Number(isQuarantined));
+    },
     "quorate:certificate": ({ member, endsAt }) =>
       this.#certificateEnd.set({ member }, endsAt / 1000),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
@@ -184,6 +216,11 @@ export class Metrics {
       this.#clockError,
       this.#clocksAgree,
       this.#snapshots,
+      this.#verified,
+      this.#statesEqual,
+      this.#unchecked,
+      this.#differs,
+      this.#quarantined,
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,

@@ -47,6 +47,10 @@ export interface ApplierOptions<Result> {
   readonly pause?: () => Promise<unknown> | undefined;
   /** Returns whether the disk has room for the state of a received snapshot, next to the present state. */
   readonly hasRoomToRestore?: () => boolean;
+  /** Returns a log index with which a task must end, because the state is needed as it is there. */
+  readonly awaitedIndex?: () => LogIndex | undefined;
+  /** Called when a state of another member or of a snapshot has replaced the present one. */
+  readonly onReplaced?: () => void;
 }
 
 export class Applier<Result> {
@@ -58,6 +62,8 @@ export class Applier<Result> {
    * replace. A flushed state must not be: after a restart, all entries up to its index count as committed.
    */
   #isReceived = false;
+  /** See `hold`. It never rejects. */
+  #held: Promise<void> | undefined;
 
   constructor(options: ApplierOptions<Result>) {
     this.#options = options;
@@ -74,6 +80,7 @@ export class Applier<Result> {
 
   /** Returns a promise only if the state machine is asynchronous or the storage has to be read. */
   run(task: ApplyTask): ApplyResult<Result> | Promise<ApplyResult<Result>> {
+    if (this.#held !== undefined) return this.#held.then(() => this.run(task));
     if (task.type === "restore") return this.#reach(task.snapshot);
     if (this.#isStopped) return { type: "applied", index: task.from - 1, entries: [], results: [] };
     const pause = this.#options.pause?.();
@@ -91,13 +98,27 @@ export class Applier<Result> {
     throw new RaftError("RAFT_CORRUPT", `the log has lost acknowledged writes: ${text}`);
   }
 
+  /** Lets all tasks wait until `work` has ended. No task may be running. After a failure of the work, no further `apply` starts. */
+  hold(work: Promise<void>): void {
+    this.#held = work.catch(() => this.stop()).then(() => (this.#held = undefined));
+  }
+
+  /** Replaces the state by one that another member has sent. It must not be older. */
+  async replace(received: ReceivedState, reached: LogIndex = this.#index): Promise<void> {
+    await this.#restore(received);
+    this.#isReceived ||= received.index > reached;
+    if (!this.#isReceived) await this.#flush();
+  }
+
   /** Starts no further `apply`. A running one goes on to its end. */
   stop(): void {
     this.#isStopped = true;
   }
 
-  #apply(entries: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
-    if ((entries[0]?.index ?? Infinity) <= this.#index) return this.#skip(entries);
+  #apply(all: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
+    if ((all[0]?.index ?? Infinity) <= this.#index) return this.#skip(all);
+    const awaited = this.#options.awaitedIndex?.() ?? 0;
+    const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;
     const commands = entries.filter(isCommand);
     const { machine, maxBytes } = this.#options;
     const finish = (results: readonly Result[]): ApplyResult<Result> => {
@@ -176,10 +197,7 @@ export class Applier<Result> {
       const entries = await storedEntries(storage, range);
       if (entries === undefined) {
         const received = await receiveState(index);
-        if (received === undefined) return;
-        await this.#restore(received);
-        this.#isReceived = received.index > index;
-        return this.#isReceived ? undefined : await this.#flush();
+        return received && (await this.replace(received, index));
       }
       await this.#apply(entries);
     }
@@ -197,6 +215,7 @@ export class Applier<Result> {
     }
     if (failure !== undefined) throw storageError(failure);
     this.#index = index;
+    this.#options.onReplaced?.();
   }
 
   async #flush(): Promise<void> {

@@ -2,6 +2,7 @@
 
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
+import type { Outcome } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/scope.ts";
 import {
@@ -157,4 +158,21 @@ export class Waiters {
     this.#ended = error;
     this.onTurn();
   }
+}
+
+/** Calls `start` and settles like its result, or rejects with `RAFT_ABORTED` when `signal` aborts. Work that has begun goes on, with this outcome. */
+export function abortable<Value>(
+  start: () => Promise<Value>,
+  signal: AbortSignal | undefined,
+  outcome: Outcome,
+): Promise<Value> {
+  if (signal === undefined) return start();
+  const errorWith = (known: Outcome) =>
+    new RaftError("RAFT_ABORTED", "the call was aborted", { outcome: known, cause: signal.reason });
+  if (signal.aborted) return Promise.reject(errorWith("rejected"));
+  return new Promise((resolve, reject) => {
+    void start()
+      .then(resolve, reject)
+      .finally(onAbort(signal, () => reject(errorWith(outcome))));
+  });
 }

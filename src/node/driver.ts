@@ -21,6 +21,8 @@ import type { Message } from "../core/message.ts";
 import { Raft } from "../core/raft.ts";
 import type { ApplyTask, ChangeAnswer, Input, ReadEntries, Ready } from "../core/ready.ts";
 import { configurationOf } from "../core/state.ts";
+import type { Leadership } from "../core/state.ts";
+import { maySucceed } from "../core/transfer.ts";
 import type { LogIndex, NodeId, Write } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
@@ -29,6 +31,8 @@ import type { CompletionHandler } from "../interfaces/results.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
+import type { Repaired } from "../interfaces/verification.ts";
+import { Inbox } from "./inbox.ts";
 import { Applier, storedEntries } from "./applier.ts";
 import type { ApplyResult } from "./applier.ts";
 import { BackupChunks } from "./snapshots/chunks.ts";
@@ -36,12 +40,15 @@ import type { NodeContext } from "./context.ts";
 import { storageError } from "./failures.ts";
 import { Founder } from "./members/founding.ts";
 import { Members } from "./members/members.ts";
-import type { NodeLimits, Settings } from "./options.ts";
+import type { Settings } from "./options.ts";
 import { Proposals, refusalError } from "./proposals.ts";
 import { NO_QUERY, Reads } from "./reads.ts";
 import type { Consistency, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./space.ts";
+import { Repair } from "./verification/repair.ts";
+import { verdictFor } from "./verification/verdict.ts";
+import { Verifier } from "./verification/verifier.ts";
 import { WallClocks } from "./wall-clocks.ts";
 
 /** The data that a member has found at its start. */
@@ -69,6 +76,7 @@ export class Driver<Result, Query, Answer> {
   readonly space: Space;
   readonly clocks: WallClocks;
   readonly proposals: Proposals<Result>;
+  readonly verifier: Verifier;
   /** Number of turns so far. An input that is reported now is handled by the next turn. */
   turns = 0;
   readonly #settings: Settings<Result, Query, Answer>;
@@ -78,6 +86,10 @@ export class Driver<Result, Query, Answer> {
   readonly #founder: Founder;
   readonly #snapshots: Snapshots;
   readonly #reads: Reads<Query, Answer>;
+  readonly #context: NodeContext;
+  #repair: Repair | undefined;
+  /** When this member has last tried to hand over, because its state is wrong. */
+  #resignedAt = -Infinity;
   /** The last backup. */
   #backup: BackupChunks | undefined;
   /** Whether the next backup waits for its read. */
@@ -119,6 +131,8 @@ export class Driver<Result, Query, Answer> {
       receiveState: (minIndex) => this.#snapshots.receiveState(minIndex, this.raft.state),
       pause: () => this.#snapshots.pause,
       hasRoomToRestore: () => this.#snapshots.hasRoomToRestore,
+      awaitedIndex: () => this.verifier.awaitedIndex,
+      onReplaced: () => this.verifier.onReplaced(),
     });
     this.proposals = new Proposals(
       limits,
@@ -137,6 +151,7 @@ export class Driver<Result, Query, Answer> {
       deliver: (message) => this.#deliver(message),
       onPeer: (peer) => this.onPeer(peer),
       announcedAddress: (id) => this.members.announcedAddress(id),
+      isSuspended: () => this.#suspension !== undefined,
       track: (task) => this.#track(task),
     };
     // A member that has joined a cluster has no list, but knows its own address.
@@ -145,6 +160,13 @@ export class Driver<Result, Query, Answer> {
     this.members = new Members(self, addresses, raft.electionTimeoutMs);
     this.#founder = new Founder(context, founding);
     this.#snapshots = new Snapshots(context, stored.snapshot);
+    this.#context = context;
+    this.verifier = new Verifier(context, {
+      state: this.raft.state,
+      stateIndex: () => this.#applier.index,
+      introductionOf: (id) => this.members.introductionOf(id),
+      wantTurn: () => this.#wantTurn(),
+    });
   }
 
   /** The leader and its address, if known. */
@@ -153,9 +175,13 @@ export class Driver<Result, Query, Answer> {
     return this.members.hint(state.leader, configurationOf(state));
   }
 
-  /** Explains what this member waits for if it has no cluster yet, or has lost its state. */
+  /** Explains what this member waits for if it has no cluster yet, or if its state is lost or wrong. */
   get waitingFor(): string | undefined {
-    return this.#founder.waitingFor ?? this.#snapshots.waitingFor;
+    return this.#founder.waitingFor ?? this.#suspension ?? this.#snapshots.waitingFor;
+  }
+
+  get #suspension(): string | undefined {
+    return this.#repair?.waitingFor ?? this.verifier.quarantine;
   }
 
   /** The error of calls to a member that has stopped, has no cluster yet, or has lost its state. Clients then ask another one. */
@@ -229,6 +255,31 @@ export class Driver<Result, Query, Answer> {
     });
   }
 
+  /** Implements `RaftNode.repair`. A call during a repair gets the result of that one. */
+  repair(from: readonly string[] | undefined): Promise<Repaired> {
+    if (this.#repair !== undefined) return this.#repair.result;
+    const refusal =
+      this.verifier.quarantine === undefined ? this.unavailableError : this.stoppedError;
+    if (refusal !== undefined) throw refusal;
+    const host = {
+      state: this.raft.state,
+      applier: this.#applier,
+      snapshots: this.#snapshots,
+      onRestoring: () => {
+        this.#snapshots.onReplacing();
+        this.#onRestoring();
+      },
+      onEnd: () => {
+        this.#repair = undefined;
+        this.proposals.onRestored(this.#applier.index);
+        this.#wantTurn();
+      },
+    };
+    this.#repair = new Repair(this.#context, host, from, this.verifier.last);
+    this.#wantTurn();
+    return this.#repair.result;
+  }
+
   /** Handles a peer's message. It is dropped if too many wait already; Raft tolerates lost messages. */
   receive(message: PeerMessage): void {
     if (this.#isStopped) return;
@@ -242,6 +293,7 @@ export class Driver<Result, Query, Answer> {
       case "SnapshotChunkResponse":
         return this.#snapshots.onChunkResponse(message);
       case "StateRequest":
+      case "RepairRequest":
         this.#snapshots.onStateRequest(message, this.raft.state);
         return this.#wantTurn();
       case "SpaceReport":
@@ -251,6 +303,10 @@ export class Driver<Result, Query, Answer> {
       case "ClockReport":
         if (this.clocks.isAwaited) this.#wantTurn();
         return this.clocks.onReport(message);
+      case "ChecksumRequest":
+      case "ChecksumReport":
+      case "Verdict":
+        return this.verifier.receive(message);
       case "AppendEntries":
         return this.space.canAppend(message.entries) ? this.#deliver(message) : undefined;
       case "InstallSnapshot":
@@ -325,6 +381,8 @@ export class Driver<Result, Query, Answer> {
     const unknown = new RaftError(code, message, { cause, outcome: "unknown" });
     this.proposals.failAll(rejected, unknown);
     this.#reads.failAll(rejected);
+    this.verifier.stop(rejected);
+    this.#repair?.stop(unknown);
   }
 
   /** Queues a message for the core, unless too many wait. */
@@ -379,7 +437,8 @@ export class Driver<Result, Query, Answer> {
     this.#carryOut(ready);
     this.#snapshots.settle(raft.state);
     this.space.onTurn(raft.state, this.#snapshots.isReceiving(raft.state));
-    if (!this.#applying) this.#snapshots.onTime(this.#applier.index, raft.state);
+    if (this.#isIdle) this.#snapshots.onTime(this.#applier.index, raft.state);
+    this.verifier.onTurn();
     this.#armTimer(now);
     this.#hooks.onTurn(now);
   }
@@ -447,10 +506,15 @@ export class Driver<Result, Query, Answer> {
     this.#applying = true;
     if (task.type === "restore") {
       this.#snapshots.onRestoring(task.snapshot.id);
-      this.#backup?.interrupt();
+      this.#onRestoring();
     }
     // After the turn, so that its messages and its write do not wait for the state machine.
     this.#settings.clock.soon(() => this.#undisturbed(() => this.#applyNow(task)));
+  }
+
+  #onRestoring(): void {
+    this.#backup?.interrupt();
+    this.verifier.onRestoring();
   }
 
   #applyNow(task: ApplyTask): void {
@@ -485,11 +549,31 @@ export class Driver<Result, Query, Answer> {
     this.proposals.onApplied(result.entries, result.results);
   }
 
-  /** Answers reads and captures the state for other members, unless an `apply` is running. */
+  get #isIdle(): boolean {
+    return !this.#applying && this.#repair?.hasBegun !== true;
+  }
+
+  /** Answers reads and captures the state, unless the state machine is busy. */
   #useIdleMachine(): void {
-    if (this.#applying) return;
+    const why = this.#suspension;
+    // Also ends the queries that wait, so that their clients move to other members.
+    if (why !== undefined) this.#reads.failAll(rejection("RAFT_NOT_LEADER", why));
+    if (!this.#isIdle) return;
+    if (this.#repair !== undefined) return this.#track(this.#repair.begin());
     this.#reads.answer(this.#applier.index);
     this.#snapshots.onIdle(this.#applier.index, this.raft.state);
+    this.verifier.onIdle(this.#applier.index);
+  }
+
+  /** Hands the leadership to the best voter whose state is not known to be wrong. */
+  #resign({ progress }: Leadership, now: number): void {
+    const { state } = this.raft;
+    if (now < this.#resignedAt + this.#settings.raft.electionTimeoutMs) return;
+    this.#resignedAt = now;
+    const [best] = [...progress.values()]
+      .filter(({ id }) => maySucceed(state, id) && !verdictFor(id, this.verifier.last)?.strikes)
+      .toSorted((a, b) => b.heardAt - a.heardAt);
+    this.report({ type: "transfer", target: best?.id });
   }
 
   /** Reacts to changes of the role and of the members. */
@@ -500,6 +584,8 @@ export class Driver<Result, Query, Answer> {
       this.proposals.onLeadershipEnded(now + this.#settings.raft.electionTimeoutMs);
     if (!this.#wasLeader && isLeader) this.#applier.onElected(state.leadership?.firstIndex ?? 0);
     this.#wasLeader = isLeader;
+    if (state.leadership !== undefined && this.#suspension !== undefined)
+      this.#resign(state.leadership, now);
     this.proposals.onTime(now);
     if (this.members.onTurn(state)) this.#settings.transport.setPeers(this.members.peers());
     this.#founder.onTurn(state);
@@ -531,58 +617,4 @@ export class Driver<Result, Query, Answer> {
       end();
     });
   }
-}
-
-/** Inputs that wait for the next turn. Messages of peers are dropped when too many wait; the node's own reports never are. */
-export class Inbox {
-  readonly #limits: NodeLimits;
-  #inputs: Input[] = [];
-  #messages = 0;
-  #messageBytes = 0;
-  #hasProgress = false;
-
-  constructor(limits: NodeLimits) {
-    this.#limits = limits;
-  }
-
-  /** Queues a report of the node itself, such as a finished write. */
-  report(input: Input): void {
-    this.#inputs.push(input);
-  }
-
-  /** Queues the news that a part of a message has arrived, once per turn. */
-  onProgress(from: NodeId): void {
-    if (!this.#hasProgress) this.#inputs.push({ type: "receiving", from });
-    this.#hasProgress = true;
-  }
-
-  /** Queues a peer's message. Returns false if it was dropped, which Raft tolerates like a lost message. */
-  receive(message: Message): boolean {
-    const { maxMessages, maxMessageBytes } = this.#limits;
-    const bytes = payloadBytes(message);
-    if (this.#messages >= maxMessages) return false;
-    // One message always fits, however large.
-    if (this.#messageBytes > 0 && this.#messageBytes + bytes > maxMessageBytes) return false;
-    this.#messages += 1;
-    this.#messageBytes += bytes;
-    this.#inputs.push({ type: "message", message });
-    return true;
-  }
-
-  take(): readonly Input[] {
-    const inputs = this.#inputs;
-    this.#inputs = [];
-    this.#messages = 0;
-    this.#messageBytes = 0;
-    this.#hasProgress = false;
-    return inputs;
-  }
-}
-
-/** Bytes of the commands in a message. All other fields are small. */
-function payloadBytes(message: Message): number {
-  if (message.type !== "AppendEntries") return 0;
-  let bytes = 0;
-  for (const entry of message.entries) if (entry.kind === "command") bytes += entry.payload.length;
-  return bytes;
 }

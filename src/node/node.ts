@@ -6,7 +6,7 @@ import type { RaftState } from "../core/state.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
-import { checkOptions, format, throwIfInvalid } from "../util/check-options.ts";
+import { checkOptions, format, listOf, throwIfInvalid } from "../util/check-options.ts";
 import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
 import type { CapturedState, LedCluster } from "../interfaces/state-machine.ts";
 import type {
@@ -18,6 +18,7 @@ import type {
 } from "../interfaces/transport.ts";
 import { idOf, introductionOf, refusalOf } from "./members/members.ts";
 import {
+  abortable,
   Call,
   callRules,
   changeRules,
@@ -39,11 +40,12 @@ import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import { settingsOf } from "./options.ts";
+import { memberName, settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Consistency } from "./reads.ts";
 import { TO_MEMBER } from "../interfaces/transport.ts";
+import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { relay } from "./relay.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 
@@ -64,6 +66,12 @@ export interface NodeOptions<
   readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
   /** Handles client connections. Without it they are rejected. */
   readonly onClient?: ClientService<Result, Query, Answer> | undefined;
+}
+
+/** Options of `RaftNode.repair`. */
+export interface RepairOptions extends NodeCallOptions {
+  /** The names of the members whose state may be taken. Default: the majority of the last check. */
+  readonly from?: readonly string[] | undefined;
 }
 
 /** The codes that `StateMachine.checkCommand` can choose. */
@@ -367,6 +375,37 @@ export class RaftNode<
   }
 
   /**
+   * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile, and make the
+   * check take longer. The state machine needs the method `records`. Call it on the leader. Rejects with `RAFT_NOT_LEADER`, `RAFT_ABORTED` or
+   * `RAFT_STOPPED`.
+   */
+  verify(options: NodeCallOptions = {}): Promise<Verification> {
+    return orReject(async () => {
+      checkOptions(options, callRules);
+      await this.#waiters.admit(options.signal, this.#driver.notLeaderError);
+      return await abortable(
+        () => this.#driver.verifier.checks.verify(),
+        options.signal,
+        "rejected",
+      );
+    });
+  }
+
+  /**
+   * Replaces the state of this member by that of another one. Its log, its term and its vote stay, and `fileStorage` keeps a backup of the former
+   * state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is wrong.
+   *
+   * Rejects with `RAFT_INVALID_OPTION`, `RAFT_NO_SPACE`, `RAFT_STORAGE_FAILED`, or `RAFT_TIMEOUT` if no member sends its state. The state is then
+   * unchanged. After `RAFT_ABORTED`, the repair goes on.
+   */
+  repair(options: RepairOptions = {}): Promise<Repaired> {
+    return orReject(() => {
+      checkOptions(options, { ...callRules, from: listOf("names", memberName) });
+      return abortable(() => this.#driver.repair(options.from), options.signal, "unknown");
+    });
+  }
+
+  /**
    * Stops this member. A leader first hands over the leadership, which takes at most an election timeout. Then this rejects all
    * waiting calls, waits for running writes and for a running `apply`, and closes the transport and the storage. Resolves when
    * everything is closed. Calls after the first return the same promise.
@@ -498,7 +537,10 @@ export class RaftNode<
   }
 }
 
-type TaskDriver = Pick<Driver<unknown, never, never>, "raft" | "members" | "clocks" | "submit">;
+type TaskDriver = Pick<
+  Driver<unknown, never, never>,
+  "raft" | "members" | "clocks" | "submit" | "waitingFor"
+>;
 
 /** Calls the option `whileLeading`, and proposes the commands that it returns. */
 class LeaderTaskCaller {
@@ -528,6 +570,8 @@ class LeaderTaskCaller {
     const isDue =
       term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
     if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
+    // The state is wrong, or is being replaced.
+    if (this.#driver.waitingFor !== undefined) return;
     this.#calledAt = now;
     this.#calledInTerm = term;
     const command = this.#call({

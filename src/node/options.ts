@@ -105,6 +105,11 @@ export interface MemberOptions<
   readonly transport: Transport;
   /** When to take snapshots. Each value that is left out has its default. */
   readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;
+  /**
+   * Time in milliseconds between two comparisons of the members' states, if the state machine has `records`. The first one begins after ten
+   * minutes at the latest. 0 turns them off. The value of the leader counts. Default: one day.
+   */
+  readonly verifyEveryMs?: number | undefined;
   /** Bounds of the waiting calls and messages. Each value that is left out has its default. */
   readonly limits?: Defaulted<NodeLimits> | undefined;
   /** Default `defaultRaftOptions` of `quorate/core`, for each value. */
@@ -140,6 +145,7 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly storage: Storage;
   readonly transport: Transport;
   readonly snapshot: SnapshotPolicy;
+  readonly verifyEveryMs: number;
   readonly limits: NodeLimits;
   readonly logger: Logger;
   readonly clock: Clock;
@@ -236,6 +242,7 @@ const rules: Rules = {
     maxMessageBytes: count,
     maxCommandBytes: integer(1, CARRIED_BYTES),
   }),
+  verifyEveryMs: integer(0),
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
   tuning: group(tuningRules),
@@ -293,6 +300,7 @@ export function settingsOf<Result, Query, Answer>(
     storage: options.storage,
     transport: options.transport,
     snapshot: withDefaults(options.snapshot ?? {}, defaultSnapshotPolicy),
+    verifyEveryMs: options.verifyEveryMs ?? 86_400_000,
     limits: withDefaults(options.limits ?? {}, defaultNodeLimits),
     logger: throttled(logger, clock),
     clock,

@@ -11,6 +11,7 @@ import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
+import type { Verification } from "../interfaces/verification.ts";
 import type { Driver } from "./driver.ts";
 import { describeObstacle } from "./members/members.ts";
 import type { Settings } from "./options.ts";
@@ -43,6 +44,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly disk: DiskUsage | undefined;
   /** The level of the space on the disk. `undefined` if the storage does not measure it. */
   readonly space: SpaceLevel | undefined;
+  /** The last comparison of the members' states that this member knows of, without keys. */
+  readonly verification: Verification | undefined;
 }
 
 /** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. */
@@ -63,7 +66,7 @@ const CAUSES = "Check whether the network loses large packets (MTU), and whether
 export function statusOf(
   driver: Pick<
     Driver<never, never, never>,
-    "raft" | "space" | "clocks" | "members" | "leaderHint" | "waitingFor"
+    "raft" | "space" | "clocks" | "members" | "leaderHint" | "waitingFor" | "verifier"
   >,
   {
     address,
@@ -96,6 +99,7 @@ export function statusOf(
     leaderHint: driver.leaderHint,
     disk: storage.diskUsage,
     space: storage.diskUsage && driver.space.level,
+    verification: driver.verifier.last,
   };
 }
 

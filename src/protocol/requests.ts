@@ -24,7 +24,7 @@ import {
   PROTOCOL_VERSION,
   TARGET_FRAME_BYTES,
 } from "./responses.ts";
-import { anyText, pack, unpackChecked, variants } from "../codec/rules.ts";
+import { anyText, arrayOf, pack, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 
@@ -139,7 +139,7 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
 }
 
 /**
- * Requests of clients to change the members of the cluster or its leader, or to wait for a member. They can take long, so they wait
+ * Requests of clients to change the members of the cluster or its leader, to verify or repair their states, or to wait for a member. They can take long, so they wait
  * like queries do.
  */
 const memberRequestRule = variants({
@@ -153,6 +153,10 @@ const memberRequestRule = variants({
   ready: {},
   /** Without a `target`, any member but `from` may lead afterwards. So a repeated request changes the leader only once. */
   transfer: { target: optional(anyText), from: anyText },
+  /** Compares the states of all members. */
+  verify: {},
+  /** Replaces the state of the member that gets the request. */
+  repair: { from: optional(arrayOf(anyText, 64)) },
 });
 
 export type MemberRequest = Accepted<typeof memberRequestRule>;

@@ -5,12 +5,14 @@ import type { MemberStatus } from "../interfaces/members.ts";
 import { SPACE_LEVELS } from "../interfaces/storage.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import { anyText, arrayOf, namedFields, natural, pack, unpackChecked } from "../codec/rules.ts";
+import { verificationRule } from "../codec/verification.ts";
+import type { Verification } from "../interfaces/verification.ts";
 import type { LeaderHint } from "../errors.ts";
 import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import { leaderHintRule } from "./responses.ts";
 
 /**
- * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk` and `space`
+ * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk`, `space` and `verification`
  * are `undefined`, `traffic` is 0, and `members` only have their `id`, `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -45,6 +47,8 @@ export interface RemoteStatus {
   readonly disk?: DiskUsage | undefined;
   /** The level of the space on the disk. `undefined` if `disk` is. */
   readonly space?: SpaceLevel | undefined;
+  /** The last comparison of the members' states that the node knows of, without keys. */
+  readonly verification?: Verification | undefined;
 }
 
 /**
@@ -108,6 +112,7 @@ const statusRule = namedFields({
     }),
   ),
   space: spaceRule,
+  verification: optional(verificationRule),
 });
 
 /** Converts a status to plain data. Leaves out the fields that `RemoteStatus` does not have. */

@@ -175,6 +175,10 @@ function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined
       return { role, action: "change the members", details: `: ${quoted(request.change)}` };
     case "cancel":
       return { role, action: "cancel a change of the members", ...LOGGED };
+    case "verify":
+      return { role, action: "compare the states of the members", ...LOGGED };
+    case "repair":
+      return { role, action: "replace the state of this member", ...LOGGED };
     case "transfer": {
       const details = request.target === undefined ? "" : ` to ${quoted(request.target)}`;
       return { role, action: "transfer the leadership", details };

@@ -24,19 +24,20 @@ import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { Guard } from "./guard.ts";
 import type { CommandRights } from "./guard.ts";
-import { packMembers, packStatus } from "../protocol/status.ts";
+import { runMemberRequest } from "./member-requests.ts";
+import type { MemberHost } from "./member-requests.ts";
+import { packStatus } from "../protocol/status.ts";
 import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
 import { badFrame, MAX_WAITING, roughSizeOf } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo } from "../protocol/responses.ts";
-import type { ClientRequest, MemberRequest, ReadType } from "../protocol/requests.ts";
+import type { ClientRequest, ReadType } from "../protocol/requests.ts";
 import type { SessionResult } from "../protocol/sessions.ts";
 import { Outbox } from "./outbox.ts";
 import type { Unread } from "./outbox.ts";
 import type { Timeline } from "./timeline.ts";
 import { version } from "../util/version.ts";
 import { TrafficMeter } from "./traffic-meter.ts";
-import type { RemoteStatus, Traffic } from "../protocol/status.ts";
-import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type { Traffic } from "../protocol/status.ts";
 
 /** The methods of a node that `serveClient` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
@@ -462,14 +463,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     const controller = new AbortController();
     this.#outstanding += 1;
     this.#onWaiting(id, (error) => controller.abort(error));
-    runMemberRequest(this.#host, request, controller.signal).then(
-      ({ index, members }) =>
-        this.#answer({
-          type: "done",
-          id,
-          index,
-          value: packMembers(this.#guard.visibleMembers(members)),
-        }),
+    runMemberRequest(this.#host, request, this.#guard, controller.signal).then(
+      (done) => this.#answer({ type: "done", id, ...done }),
       (error: RaftError) => this.#fail(id, error),
     );
   }
@@ -563,51 +558,6 @@ function trafficOf({ writes, reads }: SharedState): Traffic {
 function failureOf(cause: unknown): RaftError {
   if (isRaftError(cause)) return cause;
   return rejection("RAFT_QUERY_FAILED", `cannot read the state: ${messageOf(cause)}`, { cause });
-}
-
-/** The methods of a node that change members. */
-interface MemberHost {
-  /** Adds and removes members, like `RaftNode.changeMembers`. */
-  changeMembers(
-    change: MemberChange,
-    options: { signal: AbortSignal; repeated: boolean },
-  ): Promise<MembersChanged>;
-  /** Cancels the change of the members, like `RaftNode.cancelMemberChange`. */
-  cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
-  /** Transfers the leadership, like `RaftNode.transferLeadership`. */
-  transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
-  /** Resolves when the member is ready, like `RaftNode.ready`. */
-  ready(options: { signal: AbortSignal }): Promise<void>;
-  /** Returns the status of the member. The server adds `traffic`. */
-  status(): Omit<RemoteStatus, "traffic">;
-}
-
-/** Resolves with the members after the request. Rejects with the error of the node. A change that has begun goes on after `signal`. */
-async function runMemberRequest(
-  host: MemberHost,
-  request: MemberRequest,
-  signal: AbortSignal,
-): Promise<MembersChanged> {
-  switch (request.type) {
-    case "change":
-      return host.changeMembers(request.change as MemberChange, {
-        signal,
-        repeated: request.repeated,
-      });
-    case "cancel":
-      return host.cancelMemberChange({ signal });
-    case "ready":
-      await host.ready({ signal });
-      break;
-    case "transfer": {
-      const { target, from } = request;
-      const { id, role } = host.status();
-      const hasChanged = target === undefined && role === "leader" && id !== from;
-      if (!hasChanged) await host.transferLeadership(target, { signal });
-    }
-  }
-  const { lastApplied: index, members } = host.status();
-  return { index, members };
 }
 
 /** Maximum time in milliseconds that a command waits. */

@@ -166,6 +166,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly formatVersion: number | undefined;
   readonly stamper: StateMachine["stamper"];
   readonly stopsEarly: boolean;
+  readonly records: StateMachine["records"];
   readonly #applyEach: ApplyEach<Result> | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
   readonly #limits: typeof defaults;
@@ -214,6 +215,14 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.formatVersion = machine.formatVersion;
     this.stamper =
       machine.stamper && ((term, origin) => forSessions(machine.stamper?.(term, origin)));
+    const records = machine.records?.bind(machine);
+    // Sessions in tables of their own are not compared. They hold results, whose fields can be in any order.
+    this.records =
+      records &&
+      (() => {
+        this.#table.save();
+        return records();
+      });
     this.durable = machine.durable && this.#withSessions(machine.durable);
   }
 

@@ -1,5 +1,7 @@
 /** Storage in a folder of the file system. */
 
+import { resolve } from "node:path";
+import type { Backup } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import {
   checkOptions,
@@ -9,6 +11,7 @@ import {
   trueOrFalse,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { writeBackup } from "./backup-file.ts";
 import { FileFolder } from "./log/file-folder.ts";
 import { LogStorage } from "./log/storage.ts";
 
@@ -59,5 +62,12 @@ export function fileStorage(folder: string, options: FileStorageOptions = {}): S
   throwIfInvalid(folderPath("folder", folder));
   checkOptions(options, rules);
   const { segmentBytes = 16 * 1024 * 1024, inlineWrites = true, ...limits } = options;
-  return new LogStorage(new FileFolder(folder, { inlineWrites }), { ...limits, segmentBytes });
+  const log = new LogStorage(new FileFolder(folder, { inlineWrites }), { ...limits, segmentBytes });
+  return Object.assign(log, {
+    async keepAside(backup: Backup): Promise<string> {
+      const path = resolve(folder, `before-repair-${backup.index}-${backup.createdAt}.backup`);
+      await writeBackup(path, backup);
+      return path;
+    },
+  });
 }

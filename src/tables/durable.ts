@@ -5,6 +5,7 @@
  *   meta/0000007                       the log index, the store id of the log, and the current generation
  *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
  *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
+ *   data/0000003/~~note                the note of the node, which is not a part of the state
  * ```
  *
  * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
@@ -22,7 +23,9 @@ import { isRaftError, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { KeyRange, Table, TableMemory, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { StateRecord } from "../interfaces/verification.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import { readUint32 } from "../codec/bytes.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import {
   applyChanges,
@@ -32,10 +35,11 @@ import {
   mergePages,
   Usage,
 } from "./durable-table.ts";
-import type { Change, StoredTable } from "./durable-table.ts";
+import type { Change, Entry, StoredTable } from "./durable-table.ts";
 import {
   checkTableName,
   compareTables,
+  decodeKey,
   decodeSnapshot,
   encodeKey,
   encodeSnapshot,
@@ -54,7 +58,14 @@ const MAX_CHANGED_BYTES = 16 * 2 ** 20;
 
 /** Begins the paths of staged changes. It comes after the names of all tables. */
 const STAGED = "~";
+const NOTE = "~~note";
 const DELETION = new Uint8Array(0);
+
+/** The paths of all tables. */
+const ALL = { start: "", end: STAGED, reverse: false };
+
+/** A damaged record has no value. */
+type Page = readonly (readonly [path: string, value: Uint8Array | undefined])[];
 
 /** The content of the `meta` record. */
 interface Meta {
@@ -99,6 +110,9 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #clearing: Promise<void> = Promise.resolve();
   /** Set when damaged data was read. */
   #damage: RaftError | undefined;
+  /** Whether `records` or a snapshot has passed over damage, and whether the next snapshot may do so. */
+  #hasPassedDamage = false;
+  #skipsDamage = false;
   /** The last batch. After a failed one, all later ones fail, too. */
   #writing: Promise<void> = Promise.resolve();
 
@@ -177,11 +191,38 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   snapshot(): AsyncIterable<Uint8Array> {
-    return encodeSnapshot(this.#records());
+    const skipsDamage = this.#skipsDamage;
+    this.#skipsDamage = false;
+    if (!skipsDamage) return encodeSnapshot(this.#withChanges(this.#pages(ALL, 0)));
+    return encodeSnapshot(withoutDamage(this.#withChanges(this.#pagesDespiteDamage())));
+  }
+
+  async *records(): AsyncGenerator<readonly StateRecord[]> {
+    for await (const page of this.#withChanges(this.#pagesDespiteDamage()))
+      yield page.map(([path, value]) => [decodeKey(path), value]);
+  }
+
+  skipDamage(): void {
+    this.#skipsDamage = true;
+  }
+
+  readNote(): Uint8Array | undefined {
+    const record = this.#store.get(dataPath(this.#generation) + NOTE);
+    return record && contentOf(NOTE, record);
+  }
+
+  async saveNote(note: Uint8Array): Promise<void> {
+    // The first batch deletes a damaged database, which may be the last copy of the state.
+    if (this.#number === 0) return;
+    await this.#write(undefined, [[dataPath(this.#generation) + NOTE, seal(NOTE, note)]], {
+      sync: true,
+    });
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.#flushing;
+    // LevelDB cannot delete damaged records, and would stop writing.
+    if (this.#hasPassedDamage) await this.#reopenEmpty();
     const generation = this.#number + 1;
     await readingSnapshot(this.#restore(generation, chunks));
     this.#begin(generation);
@@ -201,8 +242,19 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async close(): Promise<void> {
     await this.#flushing;
+    await this.#writing.catch(() => undefined);
     if (this.#damage !== undefined) await this.#markDamage();
     await this.#store.close();
+  }
+
+  async #reopenEmpty(): Promise<void> {
+    this.#hasPassedDamage = false;
+    await this.#clearing;
+    await this.#writing;
+    // No note is written from now on.
+    this.#number = 0;
+    await this.#store.close();
+    await this.#openNew();
   }
 
   async #openNew(): Promise<void> {
@@ -326,13 +378,15 @@ class DurableTables implements Tables, DurableState, TableMemory {
     }
   }
 
+  /** Without `given`, the `meta` record keeps its content. */
   #write(
-    meta: Meta,
+    given: Meta | undefined,
     changes: Iterable<TableChange>,
     options: { readonly sync: boolean },
   ): Promise<void> {
     const write = async (): Promise<void> => {
       if (this.#damage !== undefined) throw this.#damage;
+      const meta = given ?? this.#meta;
       const number = this.#number + 1;
       const path = metaPath(number);
       const version = meta.isMoving === true ? VERSION_WHILE_MOVING : VERSION;
@@ -353,16 +407,34 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return new Promise((resolve) => this.#clock.defer(resolve));
   }
 
-  /** Yields the records of all tables as they are when the first page is requested. */
-  async *#records(): AsyncGenerator<readonly TableRecord[]> {
+  /** Applies the changes in memory to the records of all tables, as they are when the first page is requested. */
+  async *#withChanges<Value>(
+    stored: AsyncIterable<readonly Entry<Value>[]>,
+  ): AsyncGenerator<readonly Entry<Value | Uint8Array>[]> {
     const changes = encoded(this.#changesOf((table) => table.changes()));
-    const stored = this.#pages({ start: "", end: "~", reverse: false }, 0);
-    yield* applyChanges(
+    yield* applyChanges<Value | Uint8Array>(
       changes,
       stored,
       (left, right) => left < right,
       () => this.#pause(),
     );
+  }
+
+  /** Reads all records in the database. If it cannot read any further, the last record is a damaged one. */
+  async *#pagesDespiteDamage(): AsyncGenerator<Page> {
+    let last = "";
+    try {
+      for await (const page of this.#sealedPages(ALL)) {
+        const records: Page = page.map(([path, record]) => [path, contentOf(path, record)]);
+        this.#hasPassedDamage ||= records.some(([, value]) => value === undefined);
+        last = page.at(-1)?.[0] ?? last;
+        yield records;
+      }
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_CORRUPT")) throw error;
+      this.#hasPassedDamage = true;
+      yield [[last, undefined]];
+    }
   }
 
   /** Returns the changes of all tables in the order of their paths. */
@@ -503,9 +575,20 @@ function seal(path: string, value: Uint8Array): Uint8Array {
 }
 
 function unseal(path: string, record: Uint8Array): Uint8Array {
-  const value = record.subarray(CHECKSUM_BYTES);
-  const view = Buffer.from(record.buffer, record.byteOffset, record.length);
-  if (record.length >= CHECKSUM_BYTES && view.readUInt32BE() === crc32(value, crc32(path)))
-    return value;
+  const value = contentOf(path, record);
+  if (value !== undefined) return value;
   throw new RaftError("RAFT_CORRUPT", `the record ${path} has a wrong checksum`);
+}
+
+/** Returns `undefined` if the checksum is wrong. */
+function contentOf(path: string, record: Uint8Array): Uint8Array | undefined {
+  const value = record.subarray(CHECKSUM_BYTES);
+  const isRight =
+    record.length >= CHECKSUM_BYTES && readUint32(record, 0) === crc32(value, crc32(path));
+  return isRight ? value : undefined;
+}
+
+async function* withoutDamage(pages: AsyncIterable<Page>): AsyncGenerator<readonly TableRecord[]> {
+  for await (const page of pages)
+    yield page.filter((record): record is TableRecord => record[1] !== undefined);
 }

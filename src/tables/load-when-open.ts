@@ -23,6 +23,9 @@ export function loadWhenOpen(
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),
     discard: async () => await durable.discard?.(),
+    readNote: () => durable.readNote?.(),
+    saveNote: async (note) => await durable.saveNote?.(note),
+    skipDamage: () => durable.skipDamage?.(),
     close: () => durable.close(),
   };
 }

@@ -1,6 +1,7 @@
 /** Tables in memory. The node restores them from snapshots and the log. */
 
 import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { StateRecord } from "../interfaces/verification.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import {
   checkTableName,
@@ -38,10 +39,18 @@ class MemoryTables implements Tables {
   }
 
   snapshot(): AsyncIterable<Uint8Array> {
+    return encodeSnapshot(this.#capture());
+  }
+
+  async *records(): AsyncGenerator<readonly StateRecord[]> {
+    for (const page of this.#capture()) yield page.map(([path, value]) => [decodeKey(path), value]);
+  }
+
+  #capture(): Iterable<readonly TableRecord[]> {
     const captured = [...this.#tables]
       .toSorted(([left], [right]) => compareTables(left, right))
       .map(([name, { codec, layer }]) => [name, codec, layer.clone()] as const);
-    return encodeSnapshot(pagesOf(captured));
+    return pagesOf(captured);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {

@@ -164,6 +164,7 @@ class Agenda {
     },
     snapshot: () => this.#memory.snapshot(),
     restore: (chunks) => this.#memory.restore(chunks),
+    records: () => this.#memory.records(),
   };
 
   async idleMs(time: number, wallTime: number): Promise<{ cluster: number; wall: number }> {

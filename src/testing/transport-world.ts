@@ -317,6 +317,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "SnapshotChunk", ...base, ...bytes, done: true },
     { type: "SnapshotChunkResponse", ...base, snapshotId: "snapshot", next: 2 },
     { type: "StateRequest", ...base, minIndex: large },
+    { type: "RepairRequest", ...base, minIndex: large },
     {
       type: "SpaceReport",
       ...base,
@@ -337,5 +338,17 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "ClockQuestion", from, to, askedAt: large },
     { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     { type: "Founding", from, to, state },
+    ...messagesOfChecks(from, to, large),
+  ];
+}
+
+function messagesOfChecks(from: string, to: string, large: number): readonly PeerMessage[] {
+  const check = { term: large, number: 2 };
+  const checksum = { level: 0, parts: [] };
+  const verification = { ...check, outcome: "equal", index: 4, time: large, members: [] } as const;
+  return [
+    { type: "ChecksumRequest", from, to, ...check, index: large },
+    { type: "ChecksumReport", from, to, ...check, progress: large, checksum, problem: "text" },
+    { type: "Verdict", from, to, verification },
   ];
 }

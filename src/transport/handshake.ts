@@ -22,7 +22,7 @@ import { randomUUID } from "node:crypto";
 import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
-import { integer } from "../util/check-options.ts";
+import { integer, optional } from "../util/check-options.ts";
 import { version as packageVersion } from "../util/version.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
@@ -49,6 +49,7 @@ const IDENTITY = {
   stateMachine: anyText,
   /** Random id of this start. */
   run: anyText,
+  revision: optional(digits),
 };
 
 // The certificate proves only the name. Without this check, a member could act as a store of another member.
@@ -277,15 +278,14 @@ export function welcome(context: TcpContext): Frame {
 }
 
 function fieldsOf({ handler, run }: TcpContext): readonly string[] {
-  return pack(identityRule, {
-    ...handler.introduce(),
-    keepAliveMs: KEEP_ALIVE_MS,
-    run,
-  }) as string[];
+  const identity = { ...handler.introduce(), keepAliveMs: KEEP_ALIVE_MS, run };
+  return (pack(identityRule, identity) as (string | undefined)[]).filter(
+    (text) => text !== undefined,
+  );
 }
 
 function introducedBy(received: readonly string[]): Introduced {
-  const known = received.slice(0, Object.keys(IDENTITY).length);
+  const known = Object.keys(IDENTITY).map((_, at) => received[at]);
   const { keepAliveMs, run, ...peer } = unpackChecked(identityRule, "identity of a member", known);
   return { type: "peer", peer, keepAliveMs, run };
 }

@@ -3,6 +3,8 @@
 export { decodeMessage, encodeMessage, WIRE_VERSION } from "./messages.ts";
 export type {
   Caller,
+  ChecksumReport,
+  ChecksumRequest,
   ClientLink,
   ClockQuestion,
   ClockReport,
@@ -13,6 +15,7 @@ export type {
   PeerIdentity,
   PeerMessage,
   PeerRefusal,
+  RepairRequest,
   SnapshotChunk,
   SnapshotChunkResponse,
   SpaceReport,
@@ -20,4 +23,6 @@ export type {
   Transport,
   TransportContext,
   TransportHandler,
+  VerdictMessage,
 } from "../interfaces/transport.ts";
+export type { Checksum, ChecksumPart } from "../interfaces/verification.ts";

@@ -22,6 +22,7 @@ import {
 import { decode, encode } from "../codec/msgpack.ts";
 import { arrayOf, fields, natural, pack, textOf, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
+import { checksumRule, verificationRule } from "../codec/verification.ts";
 import type { Entry, EntryId, NodeId, SnapshotMeta, Term } from "../core/types.ts";
 import { messageOf, RaftError } from "../errors.ts";
 import { MAX_CHUNK_BYTES, SPACE_LEVELS } from "../interfaces/storage.ts";
@@ -87,6 +88,7 @@ const rareMessage = variants({
   SnapshotChunk: { term: laterTerm, snapshot, chunk: natural, done: trueOrFalse },
   SnapshotChunkResponse: { term: laterTerm, snapshotId: text, next: natural },
   StateRequest: { term: laterTerm, minIndex: natural },
+  RepairRequest: { term: laterTerm, minIndex: natural },
   SpaceReport: {
     term: laterTerm,
     level: oneOf(...SPACE_LEVELS),
@@ -104,6 +106,15 @@ const rareMessage = variants({
   },
   ClockQuestion: { askedAt: anyInteger },
   ClockReport: { askedAt: anyInteger, wallTime: natural },
+  ChecksumRequest: { term: laterTerm, number: natural, index: natural },
+  ChecksumReport: {
+    term: laterTerm,
+    number: natural,
+    progress: natural,
+    checksum: optional(checksumRule),
+    problem: optional(text),
+  },
+  Verdict: { verification: verificationRule },
 });
 
 /** Returns the encoded message as parts of one frame. The last part can be large and is not a copy. */
@@ -136,7 +147,7 @@ export function decodeMessage(body: Uint8Array): PeerMessage {
  * again for no reason.
  */
 export function isBulk({ type }: PeerMessage): boolean {
-  return type === "SnapshotChunk" || type === "AppendEntries";
+  return type === "SnapshotChunk" || type === "AppendEntries" || type === "ChecksumReport";
 }
 
 function tailOf(message: PeerMessage): Uint8Array | undefined {

@@ -53,6 +53,18 @@ export interface MonitoringEvents {
     readonly type: "taken" | "restored";
     readonly index: LogIndex;
   };
+  /** A member has learned the result of a comparison of all states, has found it on its disk at the start, or has replaced its state since. */
+  readonly "quorate:verification": {
+    readonly member: string;
+    /** See `Verification`. `time` is in milliseconds since 1970. */
+    readonly outcome: "equal" | "different" | "no-majority" | "incomplete";
+    readonly time: number;
+    /** Whether the present state of this member differs from that of the majority, and whether it answers no clients because of that. */
+    readonly differs: boolean;
+    readonly isQuarantined: boolean;
+    /** Number of members that were old, slow or absent. */
+    readonly unchecked: number;
+  };
   /** The end of a member's certificate or of its authority, in milliseconds since 1970. Reported when it is loaded, and once a minute. */
   readonly "quorate:certificate": { readonly member: string; readonly endsAt: number };
   /** A client tries another member after an error with this code, or waits because a member was busy. */
@@ -88,6 +100,8 @@ export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync")
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");
 export const clockChannel: EventChannel<"quorate:clock"> = channel("quorate:clock");
 export const snapshotChannel: EventChannel<"quorate:snapshot"> = channel("quorate:snapshot");
+export const verificationChannel: EventChannel<"quorate:verification"> =
+  channel("quorate:verification");
 export const certificateChannel: EventChannel<"quorate:certificate"> =
   channel("quorate:certificate");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");

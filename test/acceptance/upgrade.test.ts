@@ -21,7 +21,8 @@ import { isRaftError } from "../../src/errors.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
 
-const commit = process.env["COMMIT"] ?? "c31c0c16";
+const RELEASE = "c31c0c16";
+const commit = process.env["COMMIT"] ?? RELEASE;
 
 /** Calls of each client between two steps of the upgrade. */
 const CALLS = 200;
@@ -121,6 +122,21 @@ async function keysOf(client: KvClient, leader: string): Promise<unknown> {
   }
 }
 
+/** Members of 0.2.0 cannot compare their states. */
+async function checkMixed(
+  client: KvClient,
+  upgraded: string,
+  old: readonly string[],
+): Promise<void> {
+  if (commit !== RELEASE) return;
+  await keysOf(client, old[0] ?? "");
+  await expect(client.verify()).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
+  await keysOf(client, upgraded);
+  const { outcome, members } = await client.verify();
+  const unchecked = members.filter(({ reason }) => reason?.includes("older version"));
+  expect([outcome, unchecked.map(({ id }) => id)]).toEqual(["equal", old]);
+}
+
 test(
   `a cluster is upgraded from ${commit} one member at a time, and no client notices it`,
   { timeout: TIMEOUT_MS },
@@ -147,6 +163,7 @@ test(
       await Promise.all(users.map((user) => user.step()));
       await before.member(id).stop();
       await after.launch(id);
+      if (id === ids[1]) await checkMixed(client, id, ids.slice(2));
     }
     await Promise.all(users.map((user) => user.step()));
     await Promise.all(users.map((user) => user.end()));
@@ -154,6 +171,8 @@ test(
     await client.increment("new");
     await followed;
 
+    const { members } = await client.verify();
+    expect(members.map(({ result }) => result)).toEqual(ids.map(() => "equal"));
     const states: unknown[] = [];
     for (const id of ids) states.push(await keysOf(client, id));
     expect(states).toEqual(states.map(() => states[0]));

@@ -116,6 +116,8 @@ async function answering(
     capture: never,
     diagnostics: never,
     transferLeadership: never,
+    verify: never,
+    repair: never,
     ready: never,
     on: () => undefined,
   };

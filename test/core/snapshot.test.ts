@@ -56,6 +56,12 @@ test("an older snapshot than the current one is ignored", () => {
   expect(a.state.snapshot).toBe(snapshot);
 });
 
+test("a snapshot at the same index replaces the current one, as after a repair", () => {
+  const a = new Server({ log: run(1, 5), commit: 5, term: 1 }).snapshot(5);
+  a.step({ type: "snapshotTaken", id: "repaired", index: 5, time: 0, compactTo: 4 });
+  expect(a.state.snapshot.id).toBe("repaired");
+});
+
 test("rule 53: a snapshot above the last index replaces the whole log in one write", () => {
   const a = follower({ leader: "b", term: 3, log: run(1, 4) }).hold("writes");
   a.receive(from("b", 3).install(snapshotAt([2, 9])));

@@ -7,6 +7,7 @@ const STATE: DashboardState = {
   timelineMs: 60_000,
   allowsChanges: false,
   members: [],
+  check: undefined,
   spans: {},
   notes: [],
   load: [],

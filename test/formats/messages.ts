@@ -6,6 +6,7 @@ import type { Configuration, Entry } from "../../src/core/types.ts";
 import { RaftError } from "../../src/errors.ts";
 import type { MemberStatus } from "../../src/interfaces/members.ts";
 import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { Verification } from "../../src/interfaces/verification.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
 import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import {
@@ -89,6 +90,25 @@ const snapshot = {
   configuration: { index: 30, configuration },
 };
 const record = { clusterUid: "uid", attempt: 2, members: [n1, n2] };
+const verdict = { id: "n1", storeId: "a", reason: "why", checksum: "0f", records: 4, strikes: 2 };
+const differences = [{ table: "keys", first: "a", last: "b" }];
+const verification: Verification = {
+  outcome: "different",
+  index: 41,
+  time: 1_900_000_000_000,
+  term: 7,
+  number: 2,
+  members: [{ ...verdict, result: "differs", differences }],
+};
+const part = {
+  table: "keys",
+  first: "a",
+  last: "b",
+  level: 3,
+  sum: 2 ** 40,
+  records: 4,
+  isDamaged: true,
+};
 
 const peerMessages = format<PeerMessage>(
   {
@@ -111,11 +131,17 @@ const peerMessages = format<PeerMessage>(
     SnapshotChunk: [{ ...head, snapshot, chunk: 2, done: true, data: payload }],
     SnapshotChunkResponse: [{ ...head, snapshotId: "40-f", next: 3 }],
     StateRequest: [{ ...head, minIndex: 40 }],
+    RepairRequest: [{ ...head, minIndex: 40 }],
     SpaceReport: [
       { ...head, level: "low", windowBytes: 900, lastApplied: 38, refusesSnapshots: true },
     ],
     ClockQuestion: [{ ...route, askedAt: -8 }],
     ClockReport: [{ ...route, askedAt: -8, wallTime: 1_900_000_000_000 }],
+    ChecksumRequest: [{ ...head, number: 2, index: 41 }],
+    ChecksumReport: [
+      { ...head, number: 2, progress: 5, checksum: { level: 1, parts: [part] }, problem: "why" },
+    ],
+    Verdict: [{ ...route, verification }],
     Founding: [{ ...route, state: { id: n1.id, names: ["n1", "n2"], clusterUid: "", record } }],
   },
   (message) => Buffer.concat(encodeMessage(message)),
@@ -155,6 +181,7 @@ const status: Required<RemoteStatus> = {
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, roomBytes: -9 },
   space: "full",
+  verification,
 };
 
 /** The names are in the recordings, so they must not change. */
@@ -186,6 +213,8 @@ export const FORMATS: Readonly<Record<string, Format>> = {
       cancel: [{}],
       ready: [{}],
       transfer: [{ target: "n2", from: "n1" }],
+      verify: [{}],
+      repair: [{ from: ["n2"] }],
     },
     encodeMemberRequest,
     (bytes) => memberRequestFrom(decode(bytes)),

@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
-import { readBackup, writeBackup } from "../../src/admin/backup-file.ts";
+import { readBackup, writeBackup } from "../../src/storage/backup-file.ts";
 import { foundCluster } from "../../src/admin/recovery.ts";
 import { MemberClient } from "../../src/client/member-client.ts";
 import { encode } from "../../src/codec/msgpack.ts";

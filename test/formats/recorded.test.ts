@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { readBackup } from "../../src/admin/backup-file.ts";
+import { readBackup } from "../../src/storage/backup-file.ts";
 import { verifyLog } from "../../src/admin/log.ts";
 import { foundCluster } from "../../src/admin/recovery.ts";
 import { storeIn } from "../../src/embed/data-folder.ts";

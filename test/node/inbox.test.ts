@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { Message } from "../../src/core/message.ts";
 import type { CommandEntry } from "../../src/core/types.ts";
-import { Inbox } from "../../src/node/driver.ts";
+import { Inbox } from "../../src/node/inbox.ts";
 import { defaultNodeLimits } from "../../src/node/options.ts";
 
 function append(size: number): Message {

@@ -141,6 +141,7 @@ const STATUS = "See the members";
 const DIAGNOSTICS = "Read diagnostics";
 const FORCE = "Force";
 const MEMBERS = "Change the members";
+const VERIFY = "Compare and repair";
 const BACKUP = "Take backups";
 const LEADER = "Send the commands of the leader";
 
@@ -161,6 +162,8 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
   change: [MEMBERS, members({ type: "change", change: { remove: ["n1"] }, repeated: false })],
   cancel: [MEMBERS, members({ type: "cancel" })],
   transfer: [MEMBERS, members({ type: "transfer", target: "n2", from: "" })],
+  verify: [VERIFY, members({ type: "verify" })],
+  repair: [VERIFY, members({ type: "repair", from: undefined })],
 };
 
 const COMMAND_ROWS: Record<CommandType, string> = {
@@ -458,6 +461,9 @@ test("the log names the operator of each change of the members, backup and repor
       "asks to change the members: { remove: [ 'n1' ] }",
       "asks to cancel a change of the members",
       "asks to transfer the leadership to 'n2'",
+      "asks to compare the states of the members",
+      "the states of n1 are equal at index 3",
+      "asks to replace the state of this member",
       "asks to take a backup",
       "asks to read diagnostics",
     ],

@@ -67,6 +67,8 @@ class World {
       changeMembers: (change, { signal }) => this.change(change, signal),
       cancelMemberChange: ({ signal }) => this.change("cancel", signal),
       ready: () => Promise.resolve(),
+      verify: () => Promise.reject(new Error("not part of this test")),
+      repair: () => Promise.reject(new Error("not part of this test")),
       transferLeadership: async (target, { signal }) => {
         await this.change({ target }, signal);
       },

@@ -41,9 +41,13 @@ const ROWS: Record<PeerMessage["type"], string> = {
   SnapshotChunk: "Speak Raft",
   SnapshotChunkResponse: "Speak Raft",
   StateRequest: "Speak Raft",
+  RepairRequest: "Speak Raft",
   SpaceReport: "Speak Raft",
   ClockQuestion: "Speak Raft",
   ClockReport: "Speak Raft",
+  ChecksumRequest: "Speak Raft",
+  ChecksumReport: "Speak Raft",
+  Verdict: "Speak Raft",
   Founding: "Speak Raft",
 };
 

@@ -14,6 +14,7 @@ import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 import { ask, askMember, clockErrorOf } from "./status.ts";
 import type { Report } from "./status.ts";
+import { remarksOnCheck } from "./verify.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
 const CHANGE_TIMEOUT_MS = 60_000;
@@ -178,7 +179,7 @@ function rowOf(member: MemberStatus, { leaderHint }: RemoteStatus): readonly str
 
 /** Explains what a person can do about members that do not take part, and about a change that is in progress. */
 async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
-  const { id, address, members: known, waitingFor } = status;
+  const { id, address, members: known, waitingFor, verification: check } = status;
   if (known.length === 0)
     return [`${id} at ${address} does not belong to a cluster yet: ${waitingFor ?? "it waits"}`];
   if (status.role !== "leader") return await remarksWithoutLeader(status, askAt);
@@ -199,6 +200,7 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
         ? []
         : ["", `The clock of ${name} is ${clockErrorOf(errorMs)}. Synchronize it.`],
     ),
+    ...(check === undefined || check.outcome === "equal" ? [] : ["", ...remarksOnCheck(check)]),
     ...(await remarksOnSilent(status, askAt)),
   ];
 }

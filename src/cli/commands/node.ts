@@ -222,6 +222,13 @@ function withTuning(command: ReturnType<typeof withOptions>) {
         { min: 1, max: 1024 },
       ),
     )
+    .addOption(
+      integerOption(
+        "--verify-every <SECONDS>",
+        "time between two comparisons of the members' states; 0 turns them off (default: 86400, a day)",
+        { min: 0, max },
+      ),
+    )
     .option(
       "--check-invariants",
       "check all invariants of the algorithm after every step, which is slow, and stop if one is violated",
@@ -268,6 +275,7 @@ export function declareSettings(command: Command): () => NodeSettings {
         clusterId,
         electionTimeoutMs: flags.electionTimeout,
         heartbeatIntervalMs: flags.heartbeatInterval,
+        verifyEveryMs: flags.verifyEvery && flags.verifyEvery * 1000,
         // Keeps a tenth of the entries in the log for members that are slightly behind.
         snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
         tuning: { invariants: flags.checkInvariants ? "all" : "cheap" },

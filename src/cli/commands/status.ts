@@ -26,6 +26,7 @@ import {
 import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { durationOf, print, printError, styled, table } from "../terminal.ts";
+import { remarksOnCheck } from "./verify.ts";
 
 /** The answer of an endpoint, or of a member with its own address as `endpoint`. */
 export type Report =
@@ -51,7 +52,7 @@ export function status(command: Command): void {
       `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
 entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
 If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
-commit have been waiting for a source for 5 seconds. The exit code is 1 if no endpoint responds.`,
+commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint responds.`,
     )
     .option(
       "--ready [ID]",
@@ -280,7 +281,11 @@ function toText(reports: readonly Report[]): string {
       ? [`${reply.status.id} has answered through ${reply.through}, and not at its own address.`]
       : [],
   );
-  return [...lines.map((line, at) => decorate(line, reports[at - 1])), ...remarks].join("\n");
+  const [check] = reports
+    .flatMap((reply) => ("status" in reply && reply.status.verification) || [])
+    .toSorted((a, b) => b.term - a.term || b.number - a.number);
+  const decorated = lines.map((line, at) => decorate(line, reports[at - 1]));
+  return [...decorated, ...remarks, ...remarksOnCheck(check)].join("\n");
 }
 
 function rowOf(reply: Report): readonly string[] {

@@ -1,6 +1,6 @@
 /** One sentence about the cluster, which an operator reads first, and the list of what has happened. */
 
-import type { DashboardState, Member, Note } from "../state.ts";
+import type { DashboardState, Member, Note, StateCheck } from "../state.ts";
 import { find, list, make, Rows, setText, timeOfDay } from "./dom.ts";
 import { isDiskAlmostFull } from "./members.ts";
 
@@ -11,12 +11,36 @@ interface Summary {
   readonly text: string;
 }
 
-export function showSummary({ members }: DashboardState): void {
-  const { type, title, text } = summaryOf(members);
+export function showSummary({ members, check }: DashboardState): void {
+  const { type, title, text } = withCheck(summaryOf(members), check);
   find("#summary").className = type;
   setText(find("#summary strong"), title);
   setText(find("#summary-text"), text);
   document.title = `${title} – quorate`;
+}
+
+/** Adds the result of the last comparison of the states. A difference is more important than the name of the leader. */
+function withCheck(summary: Summary, check: StateCheck | undefined): Summary {
+  if (check === undefined) return summary;
+  const { outcome, differing, unchecked } = check;
+  const time = new Date(check.time).toLocaleString("en-GB", {
+    dateStyle: "medium",
+    timeStyle: "short",
+  });
+  if (outcome === "equal" || outcome === "incomplete") {
+    const others = unchecked.length === 0 ? "" : `, and ${list(unchecked)} could not be checked`;
+    const text =
+      outcome === "equal"
+        ? `The states were equal on ${time}${others}.`
+        : `Too few states could be checked on ${time}.`;
+    return { ...summary, text: `${summary.text} ${text}` };
+  }
+  const title =
+    outcome === "different"
+      ? `The state of ${list(differing)} differs`
+      : "No majority has the same state";
+  const text = `A check has found this on ${time}. To see where: quorate verify. ${summary.title}. ${summary.text}`;
+  return { type: "bad", title, text };
 }
 
 /** Returns the leader with the highest term: an older one may not know yet that it was replaced. */

@@ -6,6 +6,7 @@ import type { CallOptions, ClientOptions, ReadOptions } from "../../client/optio
 import type { LogIndex } from "../../core/types.ts";
 import type { Logger } from "../../interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../interfaces/members.ts";
+import type { Verification } from "../../interfaces/verification.ts";
 import type { RemoteStatus } from "../../protocol/status.ts";
 import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
@@ -598,6 +599,11 @@ export class KvClient implements AsyncDisposable {
   /** Transfers the leadership to the voter `target`, or to the most up-to-date one; see `RaftClient.transferLeadership`. */
   transferLeadership(target?: string, options?: CallOptions): Promise<void> {
     return this.#client.transferLeadership(target, options);
+  }
+
+  /** Compares the states of all members; see `RaftClient.verify`. */
+  verify(options?: CallOptions): Promise<Verification> {
+    return this.#client.verify(options);
   }
 
   /**

@@ -303,6 +303,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     return this.#tables.snapshot();
   }
 
+  records(): ReturnType<Tables["records"]> {
+    return this.#tables.records();
+  }
+
   /**
    * Replaces the state by that of a snapshot. If the snapshot is invalid, rejects with `RAFT_FORMAT_VERSION` or
    * `RAFT_CORRUPT` and leaves the state unchanged.

@@ -98,6 +98,10 @@ export class UndoableTables implements Tables {
     return this.#tables.snapshot();
   }
 
+  records(): ReturnType<Tables["records"]> {
+    return this.#tables.records();
+  }
+
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     return this.#tables.restore(chunks);
   }

@@ -22,6 +22,9 @@ import type { MemberStatus } from "../../interfaces/members.ts";
 import type { Peer, PeerIdentity, PeerRefusal } from "../../interfaces/transport.ts";
 import type { Settings } from "../options.ts";
 
+/** See `PeerIdentity.revision`. */
+const REVISION = 2;
+
 /** Maximum number of members whose announcements are kept. */
 const MAX_ANNOUNCED = 256;
 
@@ -106,6 +109,11 @@ export class Members {
     if (known?.peer.address === address && known.peer.formatVersion === formatVersion) return false;
     this.#isAnnounced = true;
     return true;
+  }
+
+  /** Returns what a member has last said about itself, if anything. */
+  introductionOf(id: NodeId): PeerIdentity | undefined {
+    return this.#announced.get(id)?.peer;
   }
 
   /** Returns the address that a member has announced last, if any. */
@@ -275,6 +283,7 @@ export function introductionOf(
     address,
     formatVersion,
     stateMachine: stateMachineName,
+    revision: REVISION,
   };
 }
 

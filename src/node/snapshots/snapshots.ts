@@ -13,6 +13,7 @@ import type { Entry, LogIndex, NodeId, SnapshotMeta, Term } from "../../core/typ
 import type {
   SnapshotChunk,
   SnapshotChunkResponse,
+  RepairRequest,
   StateRequest,
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
@@ -47,6 +48,9 @@ interface Latecomer {
   readonly logBytes: number;
 }
 
+/** The members whose state a repair accepts, each with the message that asks for it. */
+export type Sources = ReadonlyMap<NodeId, (StateRequest | RepairRequest)["type"]>;
+
 export class Snapshots {
   readonly #context: NodeContext;
   readonly #taker: SnapshotTaker;
@@ -66,6 +70,8 @@ export class Snapshots {
   #applied: { readonly index: LogIndex; readonly time: number } = { index: 0, time: 0 };
   /** The snapshot that the state machine is restoring. */
   #restoring: string | undefined;
+  /** The snapshot that this member has asked for, until it is restored. */
+  #requestedId: string | undefined;
   /** The last snapshot that was received completely. */
   #receivedId: string | undefined;
 
@@ -97,13 +103,30 @@ export class Snapshots {
     return this.#taker.pause;
   }
 
-  /** Receives the state of another member (see `LostState`). */
-  receiveState(minIndex: LogIndex, state: Readonly<RaftState>): Promise<ReceivedState | undefined> {
-    return this.#lostState.receive(minIndex, state);
+  /** Receives the state of another member (see `LostState`). A repair names its `sources`, and must call `onRepairEnded`. */
+  receiveState(
+    minIndex: LogIndex,
+    state: Readonly<RaftState>,
+    sources?: Sources,
+  ): Promise<ReceivedState | undefined> {
+    return this.#lostState.receive(minIndex, state, sources);
+  }
+
+  /** The state is about to be replaced. */
+  onReplacing(): void {
+    this.#taker.onRestoring();
+    // Their captured states end now.
+    for (const transfer of this.#transfers.values()) this.#end(transfer);
+  }
+
+  onRepairEnded(): void {
+    this.#requestedId = undefined;
+    // Otherwise, a restart would bring back the former state from its snapshot.
+    this.#taker.isForced = true;
   }
 
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
-    if (this.#lostState.wants(message.snapshot)) return this.#receiver.onChunk(message);
+    if (this.#lostState.wants(message)) return this.#receiver.onChunk(message);
     // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
     // sending its state, although this one has received it from another member.
     if (message.from !== state.leader || message.term !== state.currentTerm)
@@ -132,11 +155,14 @@ export class Snapshots {
   }
 
   /** Sends the current state to a member that has lost its own. */
-  onStateRequest({ from, minIndex }: StateRequest, state: Readonly<RaftState>): void {
+  onStateRequest(
+    { type, from, minIndex }: StateRequest | RepairRequest,
+    state: Readonly<RaftState>,
+  ): void {
     this.#lostState.onRequest(from, state);
     const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
     if (isPossible && !this.#transfers.has(from))
-      this.#begin({ peer: from, term: state.currentTerm }, undefined);
+      this.#begin({ peer: from, term: state.currentTerm }, undefined, type === "RepairRequest");
   }
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
@@ -149,13 +175,12 @@ export class Snapshots {
   /** The state machine starts to restore this snapshot. */
   onRestoring(id: string): void {
     this.#restoring = id;
-    this.#taker.onRestoring();
-    // Their captured states end now.
-    for (const transfer of this.#transfers.values()) this.#end(transfer);
+    this.onReplacing();
   }
 
   onRestored(index: LogIndex, time: number): void {
     this.#restoring = undefined;
+    this.#requestedId = undefined;
     this.#applied = { index, time };
     this.#taker.onRestored(index);
     this.#publish("restored", index);
@@ -174,7 +199,8 @@ export class Snapshots {
   /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
   onTime(stateIndex: LogIndex, state: Readonly<RaftState>): void {
     const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
-    if (this.#context.space.isMeasured && isCurrent) this.#takeIfDue(stateIndex, state);
+    if ((this.#context.space.isMeasured || this.#taker.isForced) && isCurrent)
+      this.#takeIfDue(stateIndex, state);
   }
 
   /** Whether a snapshot of another member takes up space next to the state of this one. */
@@ -230,7 +256,7 @@ export class Snapshots {
     this.#lostState.onTurn(state);
     if (this.waitingFor === undefined) this.#receiver.settle(state.commitIndex);
     for (const id of this.#kept) {
-      if (id === state.snapshot.id || id === this.#restoring || this.#current.includes(id))
+      if ([state.snapshot.id, this.#restoring, this.#requestedId, ...this.#current].includes(id))
         continue;
       this.#kept.delete(id);
       this.#receiver.forget(id);
@@ -248,6 +274,7 @@ export class Snapshots {
   #begin(
     { peer, term }: { readonly peer: NodeId; readonly term: Term },
     request: SendSnapshot | undefined,
+    isChosen = false,
   ): void {
     const former = this.#transfers.get(peer);
     const isPostponed = this.#context.space.refusesSnapshots(peer);
@@ -255,8 +282,12 @@ export class Snapshots {
     // Replaced first, so that its end is not reported: the core has just asked for another snapshot.
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
-    // A member whose state is lost has nothing to send.
-    if (!isPostponed && this.waitingFor !== undefined) this.#end(transfer);
+    // A member whose state is lost or wrong has nothing to send.
+    if (
+      !isPostponed &&
+      (this.waitingFor !== undefined || (!isChosen && this.#context.isSuspended()))
+    )
+      this.#end(transfer);
   }
 
   #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
@@ -289,9 +320,9 @@ export class Snapshots {
     const { snapshot } = message;
     this.#kept.add(snapshot.id);
     this.#receivedId = snapshot.id;
-    if (!this.#lostState.wants(snapshot)) return this.#context.report({ type: "message", message });
+    if (!this.#lostState.wants(message)) return this.#context.report({ type: "message", message });
     // Not for the core: the sender need not be the leader.
-    this.#restoring = snapshot.id;
+    this.#requestedId = snapshot.id;
     this.#lostState.onComplete(snapshot);
   }
 
@@ -337,6 +368,9 @@ export class Snapshots {
 /** Number of election timeouts without a chunk after which the next member is asked. */
 const PATIENCE = 2;
 
+/** A repair gives up after so many requests. */
+const MAX_REQUESTS_OF_REPAIR = 20;
+
 /**
  * Gets the state of a durable state machine from another member, if it is lost and the log no longer has all commands. Asks one
  * member after the other until one sends its state. In the meantime, this member votes and stores entries as usual, but applies
@@ -346,6 +380,7 @@ class LostState {
   readonly #context: NodeContext;
   /** Minimum log index of the state that is needed. `Infinity` if no state is lost. */
   #minIndex = Infinity;
+  #sources: Sources | undefined;
   #resolve: (received: ReceivedState | undefined) => void = () => undefined;
   #reject: (error: RaftError) => void = () => undefined;
   #timer: Timer | undefined;
@@ -369,9 +404,17 @@ class LostState {
 
   /**
    * Resolves when a state at `minIndex` or later is staged in the storage, or with `undefined` after `stop`. Rejects with
-   * `RAFT_CORRUPT` if no other member has such a state or can still reach it.
+   * `RAFT_CORRUPT` if no other member has such a state or can still reach it. With `sources`, it asks only these, and resolves with `undefined` if
+   * none of them sends its state.
    */
-  receive(minIndex: LogIndex, state: Readonly<RaftState>): Promise<ReceivedState | undefined> {
+  receive(
+    minIndex: LogIndex,
+    state: Readonly<RaftState>,
+    sources: Sources | undefined,
+  ): Promise<ReceivedState | undefined> {
+    this.#sources = sources;
+    this.#asked = 0;
+    this.#hasReceivedChunk = false;
     this.#minIndex = minIndex;
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -381,8 +424,9 @@ class LostState {
   }
 
   /** Returns whether a received chunk is useful: its snapshot must be recent enough. */
-  wants({ lastIncluded }: SnapshotMeta): boolean {
-    const isWanted = lastIncluded.index >= this.#minIndex;
+  wants({ from, snapshot }: Pick<SnapshotChunk, "from" | "snapshot">): boolean {
+    const isWanted =
+      snapshot.lastIncluded.index >= this.#minIndex && (this.#sources?.has(from) ?? true);
     this.#hasReceivedChunk ||= isWanted;
     return isWanted;
   }
@@ -394,7 +438,7 @@ class LostState {
 
   /** Handles the request of another member that has lost its state. */
   onRequest(from: NodeId, state: Readonly<RaftState>): void {
-    if (this.waitingFor === undefined) return;
+    if (this.waitingFor === undefined || this.#sources !== undefined) return;
     const isNew = !this.#lostAt.has(from);
     this.#lostAt.set(from, this.#context.clock.now());
     // Tells the other member at once that this one has no state either, because this one may be about to stop.
@@ -416,12 +460,19 @@ class LostState {
   /** Asks the next member, unless the last one is sending its state. */
   #ask(state: Readonly<RaftState>): void {
     const { clock, logger, raft } = this.#context;
-    const others = this.#othersIn(state);
+    if (
+      this.#sources !== undefined &&
+      this.#asked >= MAX_REQUESTS_OF_REPAIR &&
+      !this.#hasReceivedChunk
+    )
+      return this.#end(undefined);
+    const others = this.#sources === undefined ? this.#othersIn(state) : [...this.#sources.keys()];
     const patienceMs = PATIENCE * raft.electionTimeoutMs;
     // Within this time, a member that has lost its state asks every other member.
     const since = clock.now() - 2 * others.length * patienceMs;
     const isLost = (id: NodeId): boolean => (this.#lostAt.get(id) ?? -Infinity) >= since;
     if (
+      this.#sources === undefined &&
       this.#asked >= others.length &&
       others.every((id) => isLost(id) || needsSnapshot(state, id))
     ) {
@@ -430,7 +481,8 @@ class LostState {
     }
     const to = others[this.#asked % others.length];
     if (to !== undefined && !this.#hasReceivedChunk) {
-      if (this.#asked === 0) logger.error(`waits: ${this.waitingFor}`);
+      if (this.#asked === 0 && this.#sources === undefined)
+        logger.error(`waits: ${this.waitingFor}`);
       this.#asked += 1;
       this.#request(to, state);
     }
@@ -444,7 +496,8 @@ class LostState {
     if (!isTermDurable(state)) return;
     const { raft, transport } = this.#context;
     const term = state.currentTerm;
-    transport.send({ type: "StateRequest", from: raft.id, to, term, minIndex: this.#minIndex });
+    const type = this.#sources?.get(to) ?? "StateRequest";
+    transport.send({ type, from: raft.id, to, term, minIndex: this.#minIndex });
   }
 
   #end(received: ReceivedState | undefined): void {

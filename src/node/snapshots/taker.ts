@@ -57,6 +57,8 @@ export function snapshotId(index: LogIndex, { random }: Pick<NodeContext, "rando
 }
 
 export class SnapshotTaker {
+  /** Whether a snapshot is due, whatever the policy says. */
+  isForced = false;
   readonly #context: NodeContext;
   readonly #marks: LogMarks;
   /** Position of the last snapshot that was taken or restored. */
@@ -179,9 +181,9 @@ export class SnapshotTaker {
     const { snapshot, stateMachine } = this.#context;
     const entries = this.#marks.end.index - this.#taken.index;
     // Each turn asks, also those that only answer reads.
-    if (entries === 0) return false;
+    if (entries === 0 && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    if (this.#savesSpace(entries)) return true;
+    if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
     const share = durable === undefined ? 1 : this.#flushShare;
@@ -202,6 +204,7 @@ export class SnapshotTaker {
     const former = this.#taken;
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
+    this.isForced = false;
     const { stateMachine, storage, space, clock } = this.#context;
     const id = snapshotId(index, this.#context);
     const taking = { isWanted: true };

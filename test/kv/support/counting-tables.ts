@@ -19,6 +19,7 @@ export function countingTables(): CountingTables {
     tables: {
       snapshot: () => inner.snapshot(),
       restore: (chunks) => inner.restore(chunks),
+      records: () => inner.records(),
       table<Value>(...args: Parameters<typeof inner.table<Value>>): Table<Value> {
         const table = inner.table(...args);
         return {

@@ -225,6 +225,8 @@ export class FakeCluster implements ClientLink {
         return { index: this.index, members: this.#status(node).members };
       },
       ready: () => Promise.resolve(),
+      verify: () => Promise.reject(new Error("not part of this test")),
+      repair: () => Promise.reject(new Error("not part of this test")),
       transferLeadership: async (target, { signal }) => {
         await this.#change(node, { transfer: target }, signal);
         this.leader = target ?? this.members.find((id) => id !== node);

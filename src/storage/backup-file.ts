@@ -7,7 +7,7 @@ import { createReadStream, existsSync } from "node:fs";
 import { open, rename, rm } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { RaftError, storageFailure } from "../errors.ts";
-import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { Backup } from "../interfaces/state-machine.ts";
 import { BlockReader, encodeBlocks } from "../codec/blocks.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
@@ -18,12 +18,6 @@ const VERSION = 5;
 
 /** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */
 const MAX_BLOCK_BYTES = 16 * 1024 * 1024;
-
-/** The content of a backup file. */
-export interface Backup extends CapturedState {
-  /** When the backup was made, in milliseconds since 1970. */
-  readonly createdAt: number;
-}
 
 /**
  * Writes a backup to a temporary file, which gets its name when it is complete. Returns its size in bytes. Rejects with

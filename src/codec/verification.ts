@@ -1,0 +1,49 @@
+/** The rules of checksums and of the results of checks, for messages between members, the status and the disk. */
+
+import { optional, trueOrFalse } from "../util/check-options.ts";
+import type { Rule } from "../util/check-options.ts";
+import { anyText, arrayOf, fields, namedFields, natural } from "./rules.ts";
+
+/** Maximum number of parts of a checksum. */
+export const MAX_PARTS = 512;
+
+export const checksumRule = fields({
+  level: natural,
+  parts: arrayOf(
+    fields({
+      table: anyText,
+      first: anyText,
+      last: anyText,
+      level: natural,
+      sum: natural,
+      records: natural,
+      isDamaged: trueOrFalse,
+    }),
+    MAX_PARTS,
+  ),
+});
+
+const maybeText = optional(anyText);
+
+/** Later versions can add fields, outcomes and results. */
+export const verificationRule = namedFields({
+  outcome: anyText as Rule<"equal" | "different" | "no-majority" | "incomplete">,
+  index: natural,
+  time: natural,
+  term: natural,
+  number: natural,
+  members: arrayOf(
+    namedFields({
+      id: anyText,
+      storeId: anyText,
+      result: anyText as Rule<"equal" | "differs" | "undecided" | "unchecked">,
+      reason: maybeText,
+      checksum: maybeText,
+      records: optional(natural),
+      strikes: natural,
+      differences: arrayOf(namedFields({ table: anyText, first: maybeText, last: maybeText })),
+    }),
+  ),
+});
+
+export const repairedRule = namedFields({ index: natural, kept: maybeText });

@@ -1,0 +1,226 @@
+/**
+ * The leader's side of verification: it decides when a check is due, asks all members for their checksums, and sends them the result.
+ *
+ * A check needs no log entry. The leader names its last log index. No member can have applied a later entry yet, and each one pauses `apply` there
+ * to capture its state. If a member gets the request too late, the leader begins again.
+ */
+
+import { membersOf } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { NodeId } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import type { RaftError } from "../../errors.ts";
+import type {
+  ChecksumReport,
+  ChecksumRequest,
+  VerdictMessage,
+} from "../../interfaces/transport.ts";
+import type { Verification } from "../../interfaces/verification.ts";
+import type { Settings } from "../options.ts";
+import { MISSED } from "./reading.ts";
+import { isMajority, verdictOf, withoutKeys } from "./verdict.ts";
+import type { Finding } from "./verdict.ts";
+
+/** Times in election timeouts: for which a member may be silent or make no progress, and between two repetitions of the result. */
+export const SILENT_TIMEOUTS = 10;
+const STUCK_TIMEOUTS = 60;
+const REPEAT_TIMEOUTS = 20;
+
+/** A member may take this many times as long as the majority, if that is more than the time without progress. */
+const SLOW_FACTOR = 5;
+
+const MAX_RESTARTS = 3;
+
+/** Maximum time in milliseconds until the first check of a cluster, and after one that has left a question open. */
+const SOON_MS = 600_000;
+
+/** The rest of the node, as far as the leader needs it. */
+export interface CheckHost {
+  readonly state: Readonly<RaftState>;
+  /** The last result that this member knows. */
+  readonly last: () => Verification | undefined;
+  /** Returns the reason if a member cannot be asked. */
+  readonly obstacleOf: (id: NodeId) => string | undefined;
+  /** Also delivers to this member itself. */
+  readonly send: (message: ChecksumRequest | VerdictMessage) => void;
+}
+
+interface Caller {
+  resolve(verification: Verification): void;
+  reject(error: RaftError): void;
+}
+
+/** A check in progress. Times are in milliseconds of the clock. */
+interface Check {
+  readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
+  readonly startedAt: number;
+  readonly restarts: number;
+  readonly findings: Map<NodeId, Finding>;
+  /** The members that have no result yet. */
+  readonly working: Map<NodeId, { heardAt: number; progress: number; progressAt: number }>;
+  askedAt: number;
+  majorityAt: number | undefined;
+}
+
+export class Checks {
+  readonly #settings: Settings;
+  readonly #host: CheckHost;
+  readonly #startedAt: number;
+  #check: Check | undefined;
+  #number = 0;
+  /** The callers of the check in progress, and those that have come after its start. */
+  #callers: Caller[] = [];
+  #nextCallers: Caller[] = [];
+  #isWanted = false;
+  #sentAt = -Infinity;
+
+  constructor(settings: Settings, host: CheckHost) {
+    this.#settings = settings;
+    this.#host = host;
+    this.#startedAt = settings.clock.now();
+  }
+
+  /** Resolves with the result of the next check. This member must lead. */
+  verify(): Promise<Verification> {
+    return new Promise((resolve, reject) => void this.#nextCallers.push({ resolve, reject }));
+  }
+
+  /** Must be called after each turn. A leader has at least one per heartbeat interval. */
+  onTurn(): void {
+    const { leadership, currentTerm, now } = this.#host.state;
+    if (leadership === undefined || currentTerm !== (this.#check?.request.term ?? currentTerm))
+      return this.#isIdle
+        ? undefined
+        : this.end(rejection("RAFT_NOT_LEADER", "the leader has changed"));
+    if (this.#check === undefined && this.#isDue(now)) this.#begin(now, 0);
+    if (this.#check !== undefined) this.#continue(this.#check, now);
+    if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last(), now);
+  }
+
+  onReport({ from, term, number, progress, checksum, problem }: ChecksumReport): void {
+    const now = this.#settings.clock.now();
+    const check = this.#check;
+    // The member has another state than the last result says.
+    if (number === 0) this.#isWanted ||= check === undefined;
+    const working = check?.working.get(from);
+    if (working === undefined || term !== check?.request.term || number !== check.request.number)
+      return;
+    const isEarly = now < check.startedAt + this.#timeOf(2) && check.restarts < MAX_RESTARTS;
+    if (problem === MISSED && isEarly) return this.#begin(now, check.restarts + 1);
+    working.heardAt = now;
+    if (progress > working.progress) Object.assign(working, { progress, progressAt: now });
+    const finding = checksum ?? problem;
+    if (finding !== undefined) settle(check, from, finding);
+  }
+
+  /** Ends the check in progress, and rejects all callers. */
+  end(error: RaftError): void {
+    this.#check = undefined;
+    this.#isWanted = false;
+    for (const caller of [...this.#callers.splice(0), ...this.#nextCallers.splice(0)])
+      caller.reject(error);
+  }
+
+  get #isIdle(): boolean {
+    return this.#check === undefined && this.#nextCallers.length === 0;
+  }
+
+  #isDue(now: number): boolean {
+    if (this.#isWanted || this.#nextCallers.length > 0) return true;
+    const { clock, verifyEveryMs: everyMs, stateMachine } = this.#settings;
+    const last = this.#host.last();
+    const suspects =
+      last?.outcome === "different" ? last.members.filter(({ strikes }) => strikes === 1) : [];
+    if (suspects.some(({ result }) => result === "differs")) return true;
+    if (everyMs === 0 || stateMachine.records === undefined) return false;
+    const soonMs = Math.min(everyMs, SOON_MS);
+    if (last === undefined) return now >= this.#startedAt + soonMs;
+    const isOpen =
+      last.outcome === "incomplete" || last.members.some(({ strikes }) => strikes === 1);
+    // The clock of another leader may have been far ahead, or a little.
+    const ageMs = clock.wallTime() - last.time;
+    return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
+  }
+
+  #begin(now: number, restarts: number): void {
+    const { state, obstacleOf } = this.#host;
+    this.#number += 1;
+    this.#isWanted = false;
+    this.#callers.push(...this.#nextCallers.splice(0));
+    const check: Check = {
+      request: { term: state.currentTerm, number: this.#number, index: state.log.lastIndex },
+      startedAt: now,
+      restarts,
+      findings: new Map(),
+      working: new Map(),
+      askedAt: -Infinity,
+      majorityAt: undefined,
+    };
+    for (const { id } of membersOf(configurationOf(state))) {
+      const obstacle = obstacleOf(id);
+      if (obstacle !== undefined) check.findings.set(id, obstacle);
+      else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
+    }
+    this.#check = check;
+    // At once, before any message says that later entries are committed.
+    this.#ask(check, now);
+  }
+
+  #ask(check: Check, now: number): void {
+    const from = this.#settings.raft.id;
+    check.askedAt = now;
+    for (const to of check.working.keys()) {
+      const obstacle = this.#host.obstacleOf(to);
+      if (obstacle !== undefined) settle(check, to, obstacle);
+      else this.#host.send({ type: "ChecksumRequest", from, to, ...check.request });
+    }
+  }
+
+  #continue(check: Check, now: number): void {
+    const configuration = configurationOf(this.#host.state);
+    if (now >= check.askedAt + this.#timeOf(1)) {
+      const done = [...check.findings].flatMap(([id, found]) =>
+        typeof found === "string" ? [] : id,
+      );
+      if (isMajority(configuration, done)) check.majorityAt ??= now;
+      const stuckMs = this.#timeOf(STUCK_TIMEOUTS);
+      const allowedMs = Math.max(
+        stuckMs,
+        SLOW_FACTOR * ((check.majorityAt ?? Infinity) - check.startedAt),
+      );
+      for (const [id, { heardAt, progressAt }] of check.working) {
+        if (now > heardAt + this.#timeOf(SILENT_TIMEOUTS)) settle(check, id, "it does not respond");
+        else if (now > Math.min(progressAt + stuckMs, check.startedAt + allowedMs))
+          settle(check, id, "it is too slow");
+      }
+      this.#ask(check, now);
+    }
+    if (check.working.size > 0 || check !== this.#check) return;
+    const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
+    const verdict = verdictOf(configuration, check.findings, this.#host.last());
+    const verification = { ...verdict, ...check.request, time };
+    this.#check = undefined;
+    for (const caller of this.#callers.splice(0)) caller.resolve(verification);
+    this.#announce(withoutKeys(verification), now);
+  }
+
+  /** The result is repeated, for members that have lost the message or were restarted. */
+  #announce(verification: Verification | undefined, now: number): void {
+    this.#sentAt = now;
+    if (verification === undefined) return;
+    const from = this.#settings.raft.id;
+    for (const { id: to } of membersOf(configurationOf(this.#host.state)))
+      if (this.#host.obstacleOf(to) === undefined)
+        this.#host.send({ type: "Verdict", from, to, verification });
+  }
+
+  #timeOf(electionTimeouts: number): number {
+    return electionTimeouts * this.#settings.raft.electionTimeoutMs;
+  }
+}
+
+function settle({ working, findings }: Check, id: NodeId, finding: Finding): void {
+  working.delete(id);
+  findings.set(id, finding);
+}

@@ -1,0 +1,90 @@
+/** A member's part in one check: it waits for the log index, captures its state there, and computes the checksum while later commands are applied. */
+
+import { compareText } from "../../codec/text.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { messageOf } from "../../errors.ts";
+import type { Clock } from "../../interfaces/clock.ts";
+import type { StateMachine } from "../../interfaces/state-machine.ts";
+import type { ChecksumReport, ChecksumRequest } from "../../interfaces/transport.ts";
+import type { StateRecord } from "../../interfaces/verification.ts";
+import { pause } from "../../util/scope.ts";
+import { ChecksumBuilder } from "./checksum.ts";
+
+/** Time in milliseconds after which the computation lets the event loop handle other events. */
+const TURN_MS = 4;
+
+/** While commands are being applied, the computation rests this many times as long as it has worked. */
+const REST = 12;
+
+/** The problem of a member that has applied later commands before it got the request. */
+export const MISSED = "it had passed the log index of the check";
+
+export class Reading {
+  readonly request: ChecksumRequest;
+  /** When the leader has last asked. */
+  askedAt = 0;
+  /** The end of the work. */
+  result: Pick<ChecksumReport, "checksum" | "problem"> | undefined;
+  readonly #builder = new ChecksumBuilder();
+  readonly #clock: Clock;
+  readonly #stateIndex: () => LogIndex;
+  readonly #ending = new AbortController();
+  #hasBegun = false;
+
+  constructor(request: ChecksumRequest, clock: Clock, stateIndex: () => LogIndex) {
+    this.request = request;
+    this.#clock = clock;
+    this.#stateIndex = stateIndex;
+  }
+
+  /** The log index at which `apply` must pause, until the state is captured. */
+  get awaitedIndex(): LogIndex | undefined {
+    return this.#hasBegun || this.result !== undefined ? undefined : this.request.index;
+  }
+
+  /** A number that rises as long as the work goes on. */
+  get progress(): number {
+    return Math.min(this.#stateIndex(), this.request.index) + this.#builder.records;
+  }
+
+  /** Ends the work, unless it has ended. */
+  giveUp(problem: string): void {
+    this.result ??= { checksum: undefined, problem };
+    this.#ending.abort();
+  }
+
+  /** Captures the state, so the state machine must be idle. Resolves when there is a result, and never rejects. */
+  async begin(machine: Pick<StateMachine, "records">): Promise<void> {
+    this.#hasBegun = true;
+    try {
+      const records = machine.records?.();
+      if (records === undefined) return this.giveUp("its state machine has no method records");
+      if (Symbol.asyncIterator in records) await this.#read(records);
+      else for (const record of inOrder(records)) this.#builder.add(record);
+      this.result ??= { checksum: this.#builder.finish(), problem: undefined };
+    } catch (error) {
+      this.giveUp(`it cannot read its state: ${messageOf(error).slice(0, 300)}`);
+    }
+  }
+
+  async #read(pages: AsyncIterable<readonly StateRecord[]>): Promise<void> {
+    const clock = this.#clock;
+    let [since, index] = [clock.now(), this.#stateIndex()];
+    for await (const page of pages) {
+      if (this.result !== undefined) return;
+      for (const record of page) this.#builder.add(record);
+      const workedMs = clock.now() - since;
+      if (workedMs < TURN_MS) continue;
+      const isBusy = this.#stateIndex() > index;
+      index = this.#stateIndex();
+      // A longer time was a pause of the process.
+      if (isBusy) await pause(clock, REST * Math.min(workedMs, 10 * TURN_MS), this.#ending.signal);
+      else await new Promise<void>((resolve) => clock.defer(resolve));
+      since = clock.now();
+    }
+  }
+}
+
+function inOrder(records: Iterable<StateRecord>): readonly StateRecord[] {
+  return [...records].toSorted(([left], [right]) => compareText(left, right));
+}

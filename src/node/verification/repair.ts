@@ -1,0 +1,166 @@
+/**
+ * Replaces the state of a running member by that of another one. The log, the term and the vote stay, so the member goes on voting and storing
+ * entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
+ */
+
+import { nameOf } from "../../core/founding.ts";
+import { membersOf } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import type { RaftState } from "../../core/state.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../errors.ts";
+import type { Repaired, Verification } from "../../interfaces/verification.ts";
+import { format } from "../../util/check-options.ts";
+import type { Applier } from "../applier.ts";
+import type { NodeContext } from "../context.ts";
+import { bytesOf, inChunks } from "../snapshots/chunks.ts";
+import type { Snapshots, Sources } from "../snapshots/snapshots.ts";
+import { verdictFor } from "./verdict.ts";
+
+/** The rest of the node, as far as a repair needs it. */
+interface RepairHost {
+  readonly state: Readonly<RaftState>;
+  readonly applier: Pick<Applier<unknown>, "index" | "hold" | "replace">;
+  readonly snapshots: Snapshots;
+  readonly onRestoring: () => void;
+  readonly onEnd: () => void;
+}
+
+export class Repair {
+  /** Settles with the result for the caller. */
+  readonly result: Promise<Repaired>;
+  hasBegun = false;
+  #isStopped = false;
+  readonly #context: NodeContext;
+  readonly #host: RepairHost;
+  readonly #sources: Sources;
+  readonly #names: readonly string[];
+  #resolve: (repaired: Repaired) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+
+  /** `from` names the members whose state may be taken, by default the majority of the last check. Throws `RAFT_INVALID_OPTION`. */
+  constructor(
+    context: NodeContext,
+    host: RepairHost,
+    from: readonly string[] | undefined,
+    last: Verification | undefined,
+  ) {
+    this.#context = context;
+    this.#host = host;
+    const others = membersOf(configurationOf(host.state))
+      .map(({ id }) => id)
+      .filter((id) => nameOf(id) !== context.name);
+    const unknown = from?.find((name) => !others.some((id) => nameOf(id) === name));
+    const names =
+      from ?? last?.members.flatMap(({ id, result }) => (result === "equal" ? id : [])) ?? [];
+    const ids = others.filter((id) => names.includes(nameOf(id)));
+    this.#sources = new Map(
+      ids.map((id) => [id, verdictFor(id, last)?.strikes ? "RepairRequest" : "StateRequest"]),
+    );
+    this.#names = ids.map(nameOf);
+    if (unknown !== undefined)
+      throw rejection(
+        "RAFT_INVALID_OPTION",
+        `from must name other members, not ${format(unknown)}`,
+      );
+    if (ids.length === 0)
+      throw rejection(
+        "RAFT_INVALID_OPTION",
+        "the last check has found no majority with the same state: run verify, or name a member in from",
+      );
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  /** Explains why the member answers no clients. */
+  get waitingFor(): string {
+    return `${this.#context.name} is being repaired with the state of ${this.#names.join(" or ")}`;
+  }
+
+  /** The state machine must be idle. Rejects only with errors that must stop the node. */
+  begin(): Promise<void> {
+    this.hasBegun = true;
+    const work = this.#run().finally(() => this.#host.onEnd());
+    this.#host.applier.hold(work);
+    return work;
+  }
+
+  stop({ code, message }: RaftError): void {
+    this.#isStopped = true;
+    this.#reject(new RaftError(code, message, { outcome: "unknown" }));
+  }
+
+  async #run(): Promise<void> {
+    const { applier, snapshots, state } = this.#host;
+    const { logger } = this.#context;
+    logger.warn(this.waitingFor);
+    let kept: string | undefined;
+    try {
+      kept = await this.#keepAside();
+    } catch (cause) {
+      const code = isRaftError(cause) ? cause.code : "RAFT_STORAGE_FAILED";
+      return this.#fail(
+        rejection(code, `cannot keep the present state aside: ${messageOf(cause)}`, { cause }),
+      );
+    }
+    const received = this.#isStopped
+      ? undefined
+      : await snapshots.receiveState(applier.index, state, this.#sources);
+    try {
+      if (received === undefined)
+        return this.#fail(
+          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
+        );
+      if (!snapshots.hasRoomToRestore)
+        return this.#fail(
+          rejection(
+            "RAFT_NO_SPACE",
+            "the disk has no room for the new state next to the present one",
+          ),
+        );
+      this.#host.onRestoring();
+      await applier.replace(received);
+    } finally {
+      snapshots.onRepairEnded();
+    }
+    logger.warn(
+      `has replaced its state at index ${received.index}${kept === undefined ? "" : `; the former one is in ${kept}`}`,
+    );
+    this.#resolve({ index: received.index, kept });
+  }
+
+  async #keepAside(): Promise<string | undefined> {
+    const { storage, stateMachine, stateMachineName, clock } = this.#context;
+    const { applier, snapshots, state } = this.#host;
+    if (storage.keepAside === undefined) return undefined;
+    // The cluster would refuse new data if the backup took more.
+    let room = storage.diskUsage?.roomBytes ?? Infinity;
+    const isStopped = (): boolean => this.#isStopped;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      stateMachine.durable?.skipDamage?.();
+      for await (const chunk of inChunks(bytesOf(stateMachine))) {
+        if (isStopped()) throw rejection("RAFT_STOPPED", "this node has stopped");
+        if ((room -= chunk.length) < 0)
+          throw rejection("RAFT_NO_SPACE", "the disk has no room for a copy");
+        yield chunk;
+      }
+    }
+    const moment = { index: applier.index, term: state.currentTerm, time: snapshots.appliedTime };
+    const createdAt = Math.max(0, Math.floor(clock.wallTime()));
+    return await storage.keepAside({
+      ...moment,
+      createdAt,
+      stateMachine: stateMachineName,
+      chunks: chunks(),
+    });
+  }
+
+  #fail(error: RaftError): void {
+    if (!this.#isStopped)
+      this.#context.logger.error(
+        `the repair has failed, and the state is unchanged: ${error.message}`,
+      );
+    this.#reject(error);
+  }
+}

@@ -1,0 +1,208 @@
+/**
+ * Finds out whether the members have the same state, which Raft promises only if the state machine is deterministic and the disks are right.
+ * This file has the part of each member: it computes its checksum on request, keeps the last result, and goes into quarantine if it has differed
+ * from a majority twice. It then still votes and stores entries, but answers no clients and sends its state to no member.
+ */
+
+import { decode, encode } from "../../codec/msgpack.ts";
+import { pack, unpackChecked, namedFields } from "../../codec/rules.ts";
+import { verificationRule } from "../../codec/verification.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { LogIndex, NodeId } from "../../core/types.ts";
+import type { RaftError } from "../../errors.ts";
+import type {
+  ChecksumRequest,
+  PeerIdentity,
+  VerificationMessage,
+} from "../../interfaces/transport.ts";
+import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
+import type { Verification } from "../../interfaces/verification.ts";
+import { verificationChannel } from "../../util/channels.ts";
+import { trueOrFalse } from "../../util/check-options.ts";
+import type { NodeContext } from "../context.ts";
+import { Checks, SILENT_TIMEOUTS } from "./checks.ts";
+import { MISSED, Reading } from "./reading.ts";
+import { describeVerification, verdictFor } from "./verdict.ts";
+
+/** The rest of the node, as far as verification needs it. */
+interface VerifierHost {
+  readonly state: Readonly<RaftState>;
+  readonly stateIndex: () => LogIndex;
+  /** Returns the last introduction of another member. */
+  readonly introductionOf: (id: NodeId) => PeerIdentity | undefined;
+  readonly wantTurn: () => void;
+}
+
+/** A durable state keeps this, so that a restart ends no quarantine and does not delay the next check. */
+const noteRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
+
+export class Verifier {
+  /** The last result that this member knows, without keys. */
+  last: Verification | undefined;
+  /** Explains why this member answers no clients, if it is in quarantine. */
+  quarantine: string | undefined;
+  readonly checks: Checks;
+  readonly #context: NodeContext;
+  readonly #host: VerifierHost;
+  #reading: Reading | undefined;
+  /** Whether the strikes of this member in the last result are those of its present state. */
+  #isOwn = false;
+
+  constructor(context: NodeContext, host: VerifierHost) {
+    this.#context = context;
+    this.#host = host;
+    this.checks = new Checks(context, {
+      state: host.state,
+      last: () => this.last,
+      obstacleOf: (id) => this.#obstacleOf(id),
+      send: (message) => this.#send(message),
+    });
+    const note = context.stateMachine.durable?.readNote?.();
+    if (note === undefined) return;
+    const { verification, isOwn } = unpackChecked(noteRule, "note of the state", decode(note));
+    this.#adopt(verification, isOwn);
+  }
+
+  /** The log index at which `apply` must pause, if any. */
+  get awaitedIndex(): LogIndex | undefined {
+    return this.#reading?.awaitedIndex;
+  }
+
+  receive(message: VerificationMessage): void {
+    if (message.type === "ChecksumReport") this.checks.onReport(message);
+    else if (message.type === "Verdict") this.#onVerdict(message.verification, message.from);
+    else this.#onRequest(message);
+    this.#host.wantTurn();
+  }
+
+  /** Captures the state if a check waits for this log index. Call it whenever the state machine is idle. */
+  onIdle(index: LogIndex): void {
+    const reading = this.#reading;
+    if (reading === undefined || index < (reading.awaitedIndex ?? Infinity)) return;
+    if (index > reading.request.index) reading.giveUp(MISSED);
+    const work =
+      reading.result === undefined ? reading.begin(this.#context.stateMachine) : Promise.resolve();
+    this.#context.track(
+      work.then(() => (reading === this.#reading ? this.#report(reading) : undefined)),
+    );
+  }
+
+  onTurn(): void {
+    this.checks.onTurn();
+    const { raft } = this.#context;
+    // A captured state keeps deleted data on the disk.
+    if (
+      this.#host.state.now >
+      (this.#reading?.askedAt ?? Infinity) + SILENT_TIMEOUTS * raft.electionTimeoutMs
+    )
+      this.#reading?.giveUp("the leader has stopped asking");
+  }
+
+  /** Must be called before the state is replaced. */
+  onRestoring(): void {
+    if (this.awaitedIndex !== undefined) return;
+    this.#reading?.giveUp("its state was replaced");
+    this.#reading = undefined;
+  }
+
+  /** Must be called after another state has taken the place of the present one. */
+  onReplaced(): void {
+    if (this.last !== undefined) this.#save(this.last, false);
+  }
+
+  stop(error: RaftError): void {
+    this.checks.end(error);
+    this.#reading?.giveUp("it has stopped");
+    this.#reading = undefined;
+  }
+
+  #onRequest(request: ChecksumRequest): void {
+    const { clock } = this.#context;
+    let reading = this.#reading;
+    if (reading === undefined || isAfter(request, reading.request)) {
+      reading?.giveUp("a later check has begun");
+      reading = this.#reading = new Reading(request, clock, this.#host.stateIndex);
+    }
+    reading.askedAt = clock.now();
+    this.#report(reading);
+  }
+
+  #report({ request, progress, result }: Reading): void {
+    const { from: to, to: from, term, number } = request;
+    const { checksum, problem } = result ?? {};
+    this.#send({ type: "ChecksumReport", from, to, term, number, progress, checksum, problem });
+  }
+
+  #onVerdict(verification: Verification, leader: NodeId): void {
+    const { id } = this.#context.raft;
+    if (this.last === undefined || isAfter(verification, this.last)) {
+      const { request, result } = this.#reading ?? {};
+      const isRead =
+        result?.checksum !== undefined &&
+        request?.term === verification.term &&
+        request.number === verification.number;
+      // Without a majority, strikes are only carried on.
+      const isJudged = isRead && verdictFor(id, verification)?.result === "differs";
+      this.#save(verification, isJudged || (this.#isOwn && this.#strikes > 0));
+    } else if (this.#strikes > 0 && !this.#isOwn) {
+      const nothing = { number: 0, progress: 0, checksum: undefined, problem: undefined };
+      this.#send({
+        type: "ChecksumReport",
+        from: id,
+        to: leader,
+        term: verification.term,
+        ...nothing,
+      });
+    }
+  }
+
+  get #strikes(): number {
+    return verdictFor(this.#context.raft.id, this.last)?.strikes ?? 0;
+  }
+
+  #save(verification: Verification, isOwn: boolean): void {
+    this.#adopt(verification, isOwn);
+    const note = encode(pack(noteRule, { verification, isOwn }));
+    const saving = this.#context.stateMachine.durable?.saveNote?.(note);
+    if (saving !== undefined) this.#context.track(saving);
+  }
+
+  #adopt(verification: Verification, isOwn: boolean): void {
+    const { logger, name } = this.#context;
+    const { outcome, time } = verification;
+    const level = outcome === "equal" ? "info" : outcome === "incomplete" ? "warn" : "error";
+    if (verification !== this.last) logger[level](describeVerification(verification));
+    this.last = verification;
+    this.#isOwn = isOwn;
+    const before = this.quarantine;
+    const isQuarantined = isOwn && this.#strikes >= QUARANTINE_STRIKES;
+    this.quarantine = isQuarantined
+      ? `${name} answers no clients, because its state differs from that of the majority: run "quorate repair ${name}"`
+      : undefined;
+    if (this.quarantine !== undefined) logger.error(this.quarantine);
+    else if (before !== undefined) logger.info(`${name} answers clients again`);
+    if (!verificationChannel.hasSubscribers) return;
+    const differs = isOwn && this.#strikes > 0;
+    const unchecked = verification.members.filter(({ result }) => result === "unchecked").length;
+    verificationChannel.publish({ member: name, outcome, time, differs, isQuarantined, unchecked });
+  }
+
+  /** Older members close the connection if they get these messages. */
+  #obstacleOf(id: NodeId): string | undefined {
+    if (id === this.#context.raft.id) return undefined;
+    const introduction = this.#host.introductionOf(id);
+    if (introduction === undefined) return "it does not respond";
+    return (introduction.revision ?? 1) < 2 ? "it runs an older version of quorate" : undefined;
+  }
+
+  #send(message: VerificationMessage): void {
+    if (message.to === this.#context.raft.id) this.receive(message);
+    else this.#context.transport.send(message);
+  }
+}
+
+type Numbered = Pick<Verification, "term" | "number">;
+
+function isAfter(one: Numbered, other: Numbered): boolean {
+  return one.term > other.term || (one.term === other.term && one.number > other.number);
+}
