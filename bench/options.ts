@@ -25,6 +25,7 @@ export const SECTIONS = [
   "log",
   "store",
   "footprint",
+  "verify",
   "memory",
   "core",
 ] as const;

@@ -33,6 +33,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   log: "One member without snapshots, by the length of its log",
   store: "One server, by the number of keys",
   footprint: "Resident memory of one process, after each key was written twice",
+  verify: "Writes while three members compare their states",
   memory: "Memory of three members that run jobs",
   core: "Three cores in one process, without I/O",
 };

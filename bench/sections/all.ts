@@ -8,7 +8,7 @@ import { measureEmbedding } from "./embedding.ts";
 import { measureBusyFailover, measureFailover, measureFrozenFailover } from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
-import { measureFootprint, measureMemory, measureStore } from "./store.ts";
+import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
 import { measureWatch } from "./watch.ts";
 
 type Measure = (run: Run, clusters: Clusters) => Promise<void>;
@@ -34,6 +34,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   log: alone(measureLog),
   store: alone(measureStore),
   footprint: alone(measureFootprint),
+  verify: alone(measureVerify),
   memory: alone(measureMemory),
   core: alone(measureCore),
 };

@@ -1,4 +1,4 @@
-/** Sections `store`, `footprint` and `memory`: the cost of many keys, and of many finished jobs. */
+/** Sections `store`, `footprint`, `verify` and `memory`: the cost of many keys, and of many finished jobs. */
 
 import type { Child } from "../child.ts";
 import type { Clusters } from "../clusters.ts";
@@ -18,6 +18,9 @@ import { QUORATE_WORKERS } from "./loads.ts";
 const COUNTED = { concurrency: 1000, warmUpMs: 0, measureMs: UNLIMITED_MS };
 
 const WARM_UP_READS = 150_000;
+
+/** A load of unknown duration consists of loads of this duration. */
+const SLICE_MS = 1000;
 
 /**
  * Each system is a single server. It gets all keys twice, is killed and started again, and answers reads of random keys. Then a second
@@ -69,6 +72,46 @@ export async function measureFootprint(run: Run, clusters: Clusters): Promise<vo
       await fill("MiB of a member", QuorateSystem.start(build, 1), 8);
     const service = EmbeddedSystem.start(THIS_BUILD, 1, { snapshots: true, thread: true });
     await fill("MiB of a service with embed", service, 1);
+  }
+}
+
+/** Measures the writes of three members while they compare their states, and then for the same time without a check. */
+export async function measureVerify(run: Run, clusters: Clusters): Promise<void> {
+  for (const keys of run.plan.entries) {
+    for (const system of await clusters.add(QuorateSystem.start(THIS_BUILD, 3))) {
+      run.progress.step(`writing ${keys} keys to ${system.name}`);
+      await run.measure(system, { ...COUNTED, keys, operations: keys });
+      await using client = system.connect();
+      const record = (what: string, value: number): void =>
+        run.record(system, labelOf(what, keys), value);
+      const check = async (what: string): Promise<void> => {
+        const start = performance.now();
+        const { members } = await client.verify();
+        if (members.some(({ result }) => result !== "equal"))
+          throw new Error(JSON.stringify(members));
+        record(what, performance.now() - start);
+      };
+      const writeUntil = async (isEnough: (slices: number) => boolean): Promise<number[]> => {
+        const rates: number[] = [];
+        do
+          rates.push(
+            (await run.measure(system, { keys, warmUpMs: 0, measureMs: SLICE_MS })).perSecond,
+          );
+        while (!isEnough(rates.length));
+        return rates;
+      };
+      run.progress.step("comparing the states");
+      await run.inTurns([system], run.plan.rounds, async () => {
+        let hasEnded = false;
+        const checking = check("ms for a check under load").finally(() => (hasEnded = true));
+        const [during] = await Promise.all([writeUntil(() => hasEnded), checking]);
+        const without = await writeUntil((slices) => slices === during.length);
+        record("writes/s during a check", sum(during) / during.length);
+        record("writes/s without a check", sum(without) / without.length);
+        await check("ms for a check at rest");
+      });
+    }
+    await clusters.stop();
   }
 }
 

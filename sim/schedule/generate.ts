@@ -120,15 +120,17 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     disk: drawDisk(rng("disk"), profile),
     ...state,
     ...(profile !== "calm" && rng("reports").chance(700_000) ? { reportsCrashes: true } : {}),
-    ...(rng("checks").chance(300_000)
-      ? { verifyEveryMs: rng("check times").between(200, 3000) }
-      : {}),
+    ...drawChecks(rng("checks")),
     clients,
     faults,
     ...(profile !== "calm" && allowsLeases({ clocks, faults })
       ? withLeases(rng("leases"), clocks, operations)
       : { clocks, operations }),
   };
+}
+
+function drawChecks(rng: Rng): Pick<Schedule, "verifyEveryMs"> {
+  return rng.chance(300_000) ? { verifyEveryMs: rng.between(200, 3000) } : {};
 }
 
 /** Lets half of the gets use a lease, and makes each clock as fast or as slow as leases allow. */

@@ -65,6 +65,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "embedded",
     "embedding",
     "footprint",
+    "verify",
     "core",
   ];
   const args = `--only ${sections.join()} --clients 4 --json`;

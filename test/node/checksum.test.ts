@@ -19,6 +19,9 @@ function stateOf(size: number): Map<string, string> {
   );
 }
 
+const tables = (count: number) =>
+  Array.from({ length: count }, (_, at): StateRecord => [`${at}/k`, ""]);
+
 function keyAt(at: number): string {
   return String(at).padStart(6, "0");
 }
@@ -94,8 +97,6 @@ test("two keys that exchange their values change the checksum", () => {
 test("long and odd keys are cut, and too many tables are an error", () => {
   const [range] = differencesOf(checksumOf([[`t/${"x".repeat(199)}😀`, ""]]), checksumOf([]));
   expect(range?.first).toBe(`${"x".repeat(199)}\ufffd`);
-  const tables = (count: number) =>
-    Array.from({ length: count }, (_, at): StateRecord => [`${at}/k`, ""]);
   expect(totalOf(checksumOf(tables(256))).records).toBe(256);
   expect(() => checksumOf(tables(257))).toThrow("at most 256 tables");
 });

@@ -2,7 +2,9 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { checkOf } from "../../src/dashboard/members.ts";
 import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
+import { Metrics } from "../../src/metrics/index.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 import type { Ledger } from "./support/ledger.ts";
@@ -10,6 +12,9 @@ import { change, join } from "./support/members.ts";
 
 const ALL_EQUAL = { n1: "equal", n2: "equal", n3: "equal" };
 const DAY_MS = 86_400_000;
+
+const flipped = (bytes: Uint8Array): Uint8Array =>
+  bytes.map((byte, at) => (at === bytes.length - 1 ? byte ^ 1 : byte));
 
 /** Starts a cluster that n1 leads. */
 async function start(options?: Parameters<typeof Ledgers.start>[0]): Promise<Ledgers> {
@@ -183,8 +188,6 @@ test("learners are checked, but are no part of the majority", async () => {
 });
 
 describe("a disk that has changed behind the back of its member", () => {
-  const flipped = (bytes: Uint8Array): Uint8Array =>
-    bytes.map((byte, at) => (at === bytes.length - 1 ? byte ^ 1 : byte));
   test.each<[string, (path: string, value: Uint8Array) => [string, Uint8Array | undefined][]]>([
     ["a lost record", (path) => [[path, undefined]]],
     ["a changed bit in a value", (path, value) => [[path, flipped(value)]]],
@@ -209,7 +212,7 @@ describe("a disk that has changed behind the back of its member", () => {
     },
   );
 
-  test("is found in a cluster of one member, which goes on", async () => {
+  test("a cluster of one member finds the damage too, and goes on", async () => {
     const ledgers = await Ledgers.start({ size: 1 });
     const [path, value] = ledgers.recordOf("n1", "k100");
     ledgers.disk("n1").records.apply([[path, flipped(value)]]);
@@ -251,7 +254,7 @@ describe("a member counts as unchecked", () => {
     await ledgers.add("k1");
   });
 
-  test("and that ends no quarantine", async () => {
+  test("an absent member ends no quarantine", async () => {
     const ledgers = await start();
     await ledgers.fork({ n2: 5 });
     await ledgers.verify();
@@ -277,7 +280,7 @@ test("a check ends with RAFT_NOT_LEADER when its leader is replaced, and no memb
   expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
 });
 
-test("by default, the first check is after ten minutes and the next one a day later, also across restarts", async () => {
+test("the first check is after ten minutes by default, and the next one a day later, also across restarts", async () => {
   const ledgers = await start({
     node: {
       verifyEveryMs: undefined,
@@ -301,6 +304,33 @@ test("by default, the first check is after ten minutes and the next one a day la
   expect(times.size).toBe(2);
 });
 
+test("the metrics and the page get the result", async () => {
+  const metrics = new Metrics();
+  onTestFinished(() => metrics.stop());
+  const ledgers = await start({ size: 5 });
+  await ledgers.fork({ n2: 5 });
+  ledgers.cluster.crash("n5");
+  await ledgers.verify();
+  await ledgers.verify();
+  expect(metrics.text().split("\n")).toEqual(
+    expect.arrayContaining([
+      'quorate_states_equal{member="n1"} 0',
+      'quorate_unchecked_members{member="n1"} 1',
+      'quorate_state_differs{member="n1"} 0',
+      'quorate_state_differs{member="n2"} 1',
+      'quorate_quarantined{member="n2"} 1',
+    ]),
+  );
+  const traffic = { writes: 0, writeMs: 0, reads: 0, readMs: 0 };
+  const status = { ...ledgers.cluster.node("n1").status(), traffic };
+  const answer = { address: "n1:1", status, isAnswering: true, problem: undefined };
+  expect(checkOf([answer])).toMatchObject({
+    outcome: "different",
+    differing: ["n2"],
+    unchecked: ["n5"],
+  });
+});
+
 test("jsonState takes part, and shows the field into which apply has written the time of its machine", async () => {
   const skews = new Map([
     ["n1", 0],
@@ -310,8 +340,8 @@ test("jsonState takes part, and shows the field into which apply has written the
   const cluster = await Cluster.start({
     node: (id) => ({
       stateMachine: jsonState({
-        initial: { count: 0, seats: {} as Record<string, number> },
-        apply(state, seat: string) {
+        initial: { count: 0, seats: { A1: 0, B2: 0, C3: 0 } },
+        apply(state, seat: "A1" | "B2" | "C3") {
           state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;
           return (state.count += 1);
         },

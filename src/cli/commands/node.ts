@@ -224,9 +224,9 @@ function withTuning(command: ReturnType<typeof withOptions>) {
     )
     .addOption(
       integerOption(
-        "--verify-every <SECONDS>",
-        "time between two comparisons of the members' states; 0 turns them off (default: 86400, a day)",
-        { min: 0, max },
+        "--verify-every <MS>",
+        "time between two comparisons of the members' states; 0 turns them off (default: 86400000, a day)",
+        { min: 0, max: 365 * DURATION.max },
       ),
     )
     .option(
@@ -275,7 +275,7 @@ export function declareSettings(command: Command): () => NodeSettings {
         clusterId,
         electionTimeoutMs: flags.electionTimeout,
         heartbeatIntervalMs: flags.heartbeatInterval,
-        verifyEveryMs: flags.verifyEvery && flags.verifyEvery * 1000,
+        verifyEveryMs: flags.verifyEvery,
         // Keeps a tenth of the entries in the log for members that are slightly behind.
         snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
         tuning: { invariants: flags.checkInvariants ? "all" : "cheap" },
