@@ -5,8 +5,14 @@
  * position themselves. Single bytes are used because creating a `DataView` for each buffer is much slower.
  */
 
+import { crc32 } from "node:zlib";
 import { RaftError } from "../errors.ts";
 import { textIn } from "./text.ts";
+
+/** Continues a CRC-32. For some empty arrays, such as that of a `TextEncoder`, `crc32` of Node 20 and 22 returns 0 instead. */
+export function continueCrc(crc: number, data: Uint8Array | string): number {
+  return data.length === 0 ? crc : crc32(data, crc);
+}
 
 export function writeUint16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >>> 8;

@@ -25,7 +25,7 @@ import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts
 import type { KeyRange, Table, TableMemory, Tables, ValueCodec } from "../interfaces/tables.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
-import { readUint32 } from "../codec/bytes.ts";
+import { continueCrc, readUint32 } from "../codec/bytes.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import {
   applyChanges,
@@ -569,7 +569,7 @@ function* joined<Item>(first: Iterable<Item>, second: Iterable<Item>): Generator
 /** Adds a checksum of the path and the value. */
 function seal(path: string, value: Uint8Array): Uint8Array {
   const record = Buffer.allocUnsafe(CHECKSUM_BYTES + value.length);
-  record.writeUInt32BE(crc32(value, crc32(path)));
+  record.writeUInt32BE(continueCrc(crc32(path), value));
   record.set(value, CHECKSUM_BYTES);
   return record;
 }
@@ -584,7 +584,7 @@ function unseal(path: string, record: Uint8Array): Uint8Array {
 function contentOf(path: string, record: Uint8Array): Uint8Array | undefined {
   const value = record.subarray(CHECKSUM_BYTES);
   const isRight =
-    record.length >= CHECKSUM_BYTES && readUint32(record, 0) === crc32(value, crc32(path));
+    record.length >= CHECKSUM_BYTES && readUint32(record, 0) === continueCrc(crc32(path), value);
   return isRight ? value : undefined;
 }
 

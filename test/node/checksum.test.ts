@@ -100,3 +100,9 @@ test("long and odd keys are cut, and too many tables are an error", () => {
   expect(totalOf(checksumOf(tables(256))).records).toBe(256);
   expect(() => checksumOf(tables(257))).toThrow("at most 256 tables");
 });
+
+test("an empty value has the same checksum, however it was made", () => {
+  const values = ["", new Uint8Array(0), new TextEncoder().encode("")];
+  const totals = values.map((value) => totalOf(checksumOf([["t/k", value]])).checksum);
+  expect(new Set(totals).size).toBe(1);
+});

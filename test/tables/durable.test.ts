@@ -425,3 +425,16 @@ test("a large record that a small command changes or moves to another table coun
   await tables.durable?.flush(2);
   expect(unflushed()).toBe(0);
 });
+
+test("an empty value of a TextEncoder does not count as damaged", async () => {
+  const tables = durableTables(new TestDisk().store(), systemClock);
+  const texts = tables.table<string>("texts", {
+    encode: (text) => new TextEncoder().encode(text),
+    decode: (bytes) => new TextDecoder().decode(bytes),
+  });
+  await tables.durable?.open("log");
+  texts.set("empty", "");
+  await tables.durable?.flush(1);
+
+  expect((await texts.range().next()).value).toEqual(["empty", ""]);
+});

@@ -6,6 +6,7 @@
  */
 
 import { crc32 } from "node:zlib";
+import { continueCrc } from "../../codec/bytes.ts";
 import { compareText } from "../../codec/text.ts";
 import { MAX_PARTS } from "../../codec/verification.ts";
 import type {
@@ -50,7 +51,7 @@ export class ChecksumBuilder {
       this.#parts.push(part);
     }
     part.last = path;
-    part.sum = sumOf(part.sum, mixed(value === undefined ? ~ofPath : crc32(value, ofPath)));
+    part.sum = sumOf(part.sum, mixed(value === undefined ? ~ofPath : continueCrc(ofPath, value)));
     part.records += 1;
     part.isDamaged ||= value === undefined;
     this.records += 1;
