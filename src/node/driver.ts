@@ -188,8 +188,12 @@ export class Driver<Result, Query, Answer> {
   get unavailableError(): RaftError | undefined {
     if (this.#isStopped) return this.stoppedError;
     const { waitingFor: why } = this;
-    if (configurationOf(this.raft.state).voters.length > 0)
-      return why === undefined ? undefined : rejection("RAFT_NOT_LEADER", why);
+    if (configurationOf(this.raft.state).voters.length > 0) {
+      if (why === undefined) return undefined;
+      // A client that reaches only this member needs the name of the leader to be passed on.
+      const isNamed = this.#suspension !== undefined && this.raft.state.role !== "leader";
+      return rejection("RAFT_NOT_LEADER", why, { leader: isNamed ? this.leaderHint : undefined });
+    }
     const text = `this member does not belong to a cluster yet: ${why ?? "it has just started"}`;
     return rejection("RAFT_NOT_ADMITTED", text);
   }

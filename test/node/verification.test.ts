@@ -2,8 +2,10 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { RaftClient, withClients } from "../../src/client/index.ts";
 import { checkOf } from "../../src/dashboard/members.ts";
 import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
+import type { ClientLink } from "../../src/interfaces/transport.ts";
 import { Metrics } from "../../src/metrics/index.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
@@ -118,6 +120,30 @@ describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) =>
     ).toHaveLength(6);
     await ledgers.add("k1");
   });
+});
+
+test("a client that only reaches a member in quarantine is passed on to the leader", async () => {
+  const cluster = await Cluster.start({
+    node: (id) =>
+      withClients({
+        ...jsonState({ initial: {}, apply: () => 1, query: () => id }),
+        records: () => [["table/key", String(id === "n2")]],
+      } as unknown as Ledger),
+  });
+  const { clock } = cluster;
+  await clock.settle((await cluster.leader()).transferLeadership("n1"));
+  await clock.advance(100);
+  await clock.settle(cluster.node("n1").verify());
+  await clock.advance(100);
+  const inner = cluster.network.clientLink("outside");
+  const link: ClientLink = {
+    connect: (address, ...rest) => inner.connect(address === "n2:1" ? address : "no:1", ...rest),
+    close: () => inner.close(),
+  };
+  const client = RaftClient.connect({ endpoints: ["n2:1"], link, clock });
+
+  expect(await clock.settle(client.read(null))).toMatchObject({ answer: "n1" });
+  await clock.settle(client.close());
 });
 
 test("a quarantine outlasts a restart, from the first moment on and without a leader", async () => {
