@@ -201,6 +201,28 @@ test("a member in quarantine does not send its state to a member that has lost i
   expect(resultsOf(await ledgers.verify())).toEqual({ ...ALL_EQUAL, n2: "differs" });
 });
 
+test("a member in quarantine is checked again at once if all others are removed", async () => {
+  const ledgers = await start();
+  await ledgers.fork({ n1: 5, n3: 5 });
+  await ledgers.verify();
+
+  await change(ledgers.cluster, { remove: ["n1", "n3"] });
+  await ledgers.cluster.clock.advance(2000);
+
+  expect(ledgers.quarantined).toEqual([]);
+});
+
+test("the alarm ends when the member that differs is removed", async () => {
+  const ledgers = await start();
+  await ledgers.fork({ n2: 5 });
+  await ledgers.verify();
+
+  await change(ledgers.cluster, { remove: ["n2"] });
+  await ledgers.cluster.clock.advance(2000);
+
+  expect(ledgers.cluster.node("n1").status().verification?.outcome).toBe("equal");
+});
+
 test("learners are checked, but are no part of the majority", async () => {
   const ledgers = await start();
   const { cluster } = ledgers;

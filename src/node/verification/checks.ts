@@ -16,10 +16,10 @@ import type {
   ChecksumRequest,
   VerdictMessage,
 } from "../../interfaces/transport.ts";
-import type { Verification } from "../../interfaces/verification.ts";
+import type { MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import type { Settings } from "../options.ts";
 import { MISSED } from "./reading.ts";
-import { isMajority, verdictOf, withoutKeys } from "./verdict.ts";
+import { isMajority, verdictFor, verdictOf, withoutKeys } from "./verdict.ts";
 import type { Finding } from "./verdict.ts";
 
 /** Times in election timeouts: for which a member may be silent or make no progress, and between two repetitions of the result. */
@@ -133,6 +133,7 @@ export class Checks {
     const suspects =
       last?.outcome === "different" ? last.members.filter(({ strikes }) => strikes === 1) : [];
     if (suspects.some(({ result }) => result === "differs")) return true;
+    if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
     const soonMs = Math.min(everyMs, SOON_MS);
     if (last === undefined) return now >= this.#startedAt + soonMs;
@@ -141,6 +142,13 @@ export class Checks {
     // The clock of another leader may have been far ahead, or a little.
     const ageMs = clock.wallTime() - last.time;
     return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
+  }
+
+  /** Whether all members that have differed were removed, or all others. The result is then out of date. */
+  #hasLostOneSide(last: Verification): boolean {
+    if (!hasBothSides(last.members)) return false;
+    const members = membersOf(configurationOf(this.#host.state));
+    return !hasBothSides(members.flatMap(({ id }) => verdictFor(id, last) ?? []));
   }
 
   #begin(now: number, restarts: number): void {
@@ -218,6 +226,10 @@ export class Checks {
   #timeOf(electionTimeouts: number): number {
     return electionTimeouts * this.#settings.raft.electionTimeoutMs;
   }
+}
+
+function hasBothSides(members: readonly MemberVerdict[]): boolean {
+  return members.some(({ strikes }) => strikes > 0) && members.some(({ strikes }) => strikes === 0);
 }
 
 function settle({ working, findings }: Check, id: NodeId, finding: Finding): void {
