@@ -302,6 +302,28 @@ describe("a member counts as unchecked", () => {
     await ledgers.add("k1");
   });
 
+  test("a leader that has missed the last result ends no quarantine", async () => {
+    const ledgers = await start({ size: 5 });
+    const { cluster } = ledgers;
+    await ledgers.fork({ n2: 5 });
+    await cluster.shutDown("n5");
+    await cluster.clock.settle(cluster.node("n1").verify());
+    await cluster.clock.until(() => ledgers.quarantined.length > 0);
+    await cluster.boot("n5");
+    await cluster.clock.settle(cluster.node("n5").ready());
+    await cluster.clock.settle(cluster.node("n1").transferLeadership("n5"));
+    expect(cluster.node("n5").status().verification).toBeUndefined();
+
+    cluster.cutOff("n2");
+    await ledgers.verify();
+    cluster.network.healAll();
+    await cluster.clock.until(
+      () => cluster.node("n2").status().verification?.members[1]?.result === "unchecked",
+    );
+
+    expect(ledgers.quarantined).toEqual(["n2"]);
+  });
+
   test("an absent member ends no quarantine", async () => {
     const ledgers = await start();
     await ledgers.fork({ n2: 5 });

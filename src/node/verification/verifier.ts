@@ -143,7 +143,10 @@ export class Verifier {
         request.number === verification.number;
       // Without a majority, strikes are only carried on.
       const isJudged = isRead && verdictFor(id, verification)?.result === "differs";
-      this.#save(verification, isJudged || (this.#isOwn && this.#strikes > 0));
+      this.#save(
+        this.#withOwnStrikes(verification),
+        isJudged || (this.#isOwn && this.#strikes > 0),
+      );
     } else if (this.#strikes > 0 && !this.#isOwn) {
       const nothing = { number: 0, progress: 0, checksum: undefined, problem: undefined };
       this.#send({
@@ -154,6 +157,18 @@ export class Verifier {
         ...nothing,
       });
     }
+  }
+
+  /** A leader that has missed earlier results counts too few strikes. That must not end a quarantine. */
+  #withOwnStrikes(verification: Verification): Verification {
+    const own = verdictFor(this.#context.raft.id, verification);
+    const isOpen = own?.result === "differs" || own?.result === "unchecked";
+    if (this.quarantine === undefined || !isOpen) return verification;
+    const kept = { ...own, strikes: Math.max(own.strikes, this.#strikes) };
+    return {
+      ...verification,
+      members: verification.members.map((each) => (each === own ? kept : each)),
+    };
   }
 
   get #strikes(): number {
