@@ -259,9 +259,9 @@ export class Driver<Result, Query, Answer> {
     });
   }
 
-  /** Implements `RaftNode.repair`. A call during a repair gets the result of that one. */
+  /** Implements `RaftNode.repair`. */
   repair(from: readonly string[] | undefined): Promise<Repaired> {
-    if (this.#repair !== undefined) return this.#repair.result;
+    if (this.#repair !== undefined) return this.#repair.join(from);
     const refusal =
       this.verifier.quarantine === undefined ? this.unavailableError : this.stoppedError;
     if (refusal !== undefined) throw refusal;

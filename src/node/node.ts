@@ -396,7 +396,7 @@ export class RaftNode<
    * state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is wrong.
    *
    * Rejects with `RAFT_INVALID_OPTION`, `RAFT_NO_SPACE`, `RAFT_STORAGE_FAILED`, or `RAFT_TIMEOUT` if no member sends its state. The state is then
-   * unchanged. After `RAFT_ABORTED`, the repair goes on.
+   * unchanged. Rejects with `RAFT_OVERLOADED` during a repair with another `from`. After `RAFT_ABORTED`, the repair goes on.
    */
   repair(options: RepairOptions = {}): Promise<Repaired> {
     return orReject(() => {

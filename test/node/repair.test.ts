@@ -96,6 +96,21 @@ test("without a majority, the call must name a member, and that can be done on t
   expect(resultsOf(await ledgers.verify())).toEqual({ ...ALL_EQUAL, n3: "differs" });
 });
 
+test("a call during a repair shares its result, unless it asks for the state of another member", async () => {
+  const { cluster } = await forked(["n2"]);
+  const node = cluster.node("n2");
+
+  const results = await cluster.clock.settle(
+    Promise.allSettled([["n1"], ["n1"], ["n3"]].map((name) => node.repair({ from: name }))),
+  );
+
+  expect(results).toMatchObject([
+    { status: "fulfilled" },
+    { status: "fulfilled" },
+    { reason: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
+  ]);
+});
+
 test("the former state is kept aside", async () => {
   const kept = memoryTables();
   const counts = kept.table("counts", numberCodec);

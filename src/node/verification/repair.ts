@@ -78,6 +78,12 @@ export class Repair {
     return `${this.#context.name} is being repaired with the state of ${this.#names.join(" or ")}`;
   }
 
+  /** Returns the result for a further caller. Throws if this repair can take a state that the caller does not want. */
+  join(from: readonly string[] = this.#names): Promise<Repaired> {
+    if (this.#names.every((name) => from.includes(name))) return this.result;
+    throw rejection("RAFT_OVERLOADED", `${this.waitingFor}: wait until that has ended`);
+  }
+
   /** The state machine must be idle. Rejects only with errors that must stop the node. */
   begin(): Promise<void> {
     this.hasBegun = true;
