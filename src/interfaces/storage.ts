@@ -117,6 +117,9 @@ export interface Storage {
   /** Saves a backup next to the log before a repair replaces the state. Resolves with its place, for people. Without it, the former state is lost. */
   keepAside?(backup: Backup): Promise<string>;
 
+  /** Deletes a backup of `keepAside`, because the repair has failed and the state is unchanged. */
+  dropAside?(place: string): Promise<void>;
+
   /** Waits for running operations and releases all resources. Calls after the first have no further effect. */
   close(): Promise<void>;
 }

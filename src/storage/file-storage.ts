@@ -1,5 +1,6 @@
 /** Storage in a folder of the file system. */
 
+import { readdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Backup } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
@@ -65,9 +66,13 @@ export function fileStorage(folder: string, options: FileStorageOptions = {}): S
   const log = new LogStorage(new FileFolder(folder, { inlineWrites }), { ...limits, segmentBytes });
   return Object.assign(log, {
     async keepAside(backup: Backup): Promise<string> {
+      // A crash leaves such a file, which can be as large as the state.
+      for (const name of await readdir(folder))
+        if (/^before-repair-.*\.incomplete$/.test(name)) await rm(resolve(folder, name));
       const path = resolve(folder, `before-repair-${backup.index}-${backup.createdAt}.backup`);
       await writeBackup(path, backup);
       return path;
     },
+    dropAside: (path: string) => rm(path, { force: true }),
   });
 }

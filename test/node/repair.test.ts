@@ -27,8 +27,11 @@ async function valueAt({ cluster }: Ledgers, id: string): Promise<number> {
   return Number(answer[0]);
 }
 
-function keeping(keepAside: (backup: Backup) => Promise<string>): Options {
-  return { storage: (storage: Storage) => Object.assign(storage, { keepAside }) };
+function keeping(
+  keepAside: (backup: Backup) => Promise<string>,
+  dropAside?: (place: string) => Promise<void>,
+): Options {
+  return { storage: (storage: Storage) => Object.assign(storage, { keepAside, dropAside }) };
 }
 
 describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) => {
@@ -125,9 +128,13 @@ test("the former state is kept aside", async () => {
 
 test("the state stays, and the member goes on applying, if it cannot be kept aside or no member sends one", async () => {
   let isFailing = true;
+  const dropped: string[] = [];
   const ledgers = await forked(
     ["n2"],
-    keeping(() => (isFailing ? Promise.reject(new Error("EIO")) : Promise.resolve(""))),
+    keeping(
+      () => (isFailing ? Promise.reject(new Error("EIO")) : Promise.resolve("copy")),
+      async (place) => void dropped.push(place),
+    ),
   );
   const { cluster } = ledgers;
   const node = cluster.node("n2");
@@ -146,6 +153,7 @@ test("the state stays, and the member goes on applying, if it cannot be kept asi
   expect(ledgers.quarantined).toEqual(["n2"]);
   await cluster.clock.settle(node.repair());
   expect(await valueAt(ledgers, "n2")).toBe(2);
+  expect(dropped).toEqual(["copy"]);
 });
 
 test("after a loss of power at any step of a repair, the member has the right state or is still in quarantine", async () => {

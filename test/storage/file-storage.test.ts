@@ -19,6 +19,7 @@ import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
+import { Readable } from "node:stream";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { Metrics } from "../../src/metrics/index.ts";
 import { fileStorage } from "../../src/storage/file-storage.ts";
@@ -404,4 +405,17 @@ test("the storage measures all files in its folder and the free space, also for 
   expect(usedBytes).toBeLessThan(20 * SEGMENT_BYTES);
   expect(metrics.text()).toContain(`\nquorate_disk_used_bytes{member="a"} ${usedBytes}\n`);
   expect(metrics.text()).toContain(`\nquorate_disk_free_bytes{member="a"} ${freeBytes}\n`);
+});
+
+test("a copy for a repair takes the place of those that a crash has interrupted, and can be dropped", async () => {
+  const storage = fileStorage(folder);
+  await writeFile(join(folder, "before-repair-1-1.backup"), "");
+  await writeFile(join(folder, "before-repair-2-2.backup.77.incomplete"), "");
+  const facts = { stateMachine: "counter", createdAt: 3, index: 3, term: 1, time: 0 };
+
+  const place = await storage.keepAside?.({ ...facts, chunks: Readable.from([]) });
+
+  expect(await readdir(folder)).toEqual(["before-repair-1-1.backup", "before-repair-3-3.backup"]);
+  await storage.dropAside?.(place ?? "");
+  expect(await readdir(folder)).toEqual(["before-repair-1-1.backup"]);
 });

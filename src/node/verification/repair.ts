@@ -115,15 +115,17 @@ export class Repair {
       : await snapshots.receiveState(applier.index, state, this.#sources);
     try {
       if (received === undefined)
-        return this.#fail(
+        return await this.#fail(
           rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
+          kept,
         );
       if (!snapshots.hasRoomToRestore)
-        return this.#fail(
+        return await this.#fail(
           rejection(
             "RAFT_NO_SPACE",
             "the disk has no room for the new state next to the present one",
           ),
+          kept,
         );
       this.#host.onRestoring();
       await applier.replace(received);
@@ -162,7 +164,9 @@ export class Repair {
     });
   }
 
-  #fail(error: RaftError): void {
+  /** Deletes the copy, because repeated attempts would otherwise fill the disk. */
+  async #fail(error: RaftError, kept?: string): Promise<void> {
+    if (kept !== undefined) await this.#context.storage.dropAside?.(kept).catch(() => undefined);
     if (!this.#isStopped)
       this.#context.logger.error(
         `the repair has failed, and the state is unchanged: ${error.message}`,
