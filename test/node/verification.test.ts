@@ -158,7 +158,7 @@ test("a quarantine outlasts a restart, from the first moment on and without a le
   expect(ledgers.quarantined).toEqual(["n2"]);
 });
 
-test("a member in memory that has the right state after a restart is checked again at once", async () => {
+test("a member in memory that has the right state after a restart is checked again", async () => {
   const ledgers = await start({ inMemory: true, node: { snapshot: { everyEntries: 10_000 } } });
   const { cluster } = ledgers;
   await ledgers.fork({ n2: 5 });
