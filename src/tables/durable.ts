@@ -194,11 +194,11 @@ class DurableTables implements Tables, DurableState, TableMemory {
     const skipsDamage = this.#skipsDamage;
     this.#skipsDamage = false;
     if (!skipsDamage) return encodeSnapshot(this.#withChanges(this.#pages(ALL, 0)));
-    return encodeSnapshot(withoutDamage(this.#withChanges(this.#pagesDespiteDamage())));
+    return encodeSnapshot(withoutDamage(this.#withChanges(this.#pagesDespiteDamage(ALL))));
   }
 
   async *records(): AsyncGenerator<readonly StateRecord[]> {
-    for await (const page of this.#withChanges(this.#pagesDespiteDamage()))
+    for await (const page of this.#withChanges(this.#pagesDespiteDamage({ ...ALL, looksUp: true })))
       yield page.map(([path, value]) => [decodeKey(path), value]);
   }
 
@@ -421,10 +421,10 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   /** Reads all records in the database. If it cannot read any further, the last record is a damaged one. */
-  async *#pagesDespiteDamage(): AsyncGenerator<Page> {
+  async *#pagesDespiteDamage(range: StoreKeys): AsyncGenerator<Page> {
     let last = "";
     try {
-      for await (const page of this.#sealedPages(ALL)) {
+      for await (const page of this.#sealedPages(range)) {
         const records: Page = page.map(([path, record]) => [path, contentOf(path, record)]);
         this.#hasPassedDamage ||= records.some(([, value]) => value === undefined);
         last = page.at(-1)?.[0] ?? last;
@@ -481,13 +481,13 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async *#pagesBelow<Value>(
     prefix: string,
-    { start, end, reverse }: StoreKeys,
+    { start, end, ...rest }: StoreKeys,
     convert: (record: Uint8Array) => Value,
   ): AsyncGenerator<readonly (readonly [string, Value])[]> {
     for await (const page of this.#store.pages({
       start: prefix + start,
       end: prefix + end,
-      reverse,
+      ...rest,
     }))
       yield page.map(([key, record]) => {
         this.#usage.usedBytes += record.length;

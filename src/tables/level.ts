@@ -28,6 +28,9 @@ const OLD_DATABASE = "damaged";
 const PAGE_BYTES = 64 * 1024;
 const PAGE_RECORDS = 256;
 
+/** A value that is too short for a checksum. An empty one would be a staged deletion. */
+const INVALID = Uint8Array.of(0);
+
 /** Number of bytes that `batch` adds at a time. A small change takes as long as one of `CHANGE_BYTES`. */
 const SLICE_BYTES = 256 * 1024;
 const CHANGE_BYTES = 1024;
@@ -75,9 +78,17 @@ export class LevelTableStore implements TableStore {
     }
   }
 
-  async *pages({ start, end, reverse }: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
+  async *pages({
+    start,
+    end,
+    reverse,
+    looksUp,
+  }: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
+    const database = this.#database;
+    const snapshot = looksUp === true ? database.snapshot() : undefined;
     // The iterator sees the records of this moment.
-    const iterator = this.#database.iterator({
+    const iterator = database.iterator({
+      snapshot,
       gte: start,
       lt: end,
       reverse,
@@ -88,13 +99,21 @@ export class LevelTableStore implements TableStore {
       for (;;) {
         const page = await iterator.nextv(PAGE_RECORDS);
         if (page.length === 0) return;
-        yield page;
+        // An iterator needs neither the filters of a file nor the keys of its index, so it misses damage in them.
+        const found =
+          snapshot &&
+          (await database.getMany(
+            page.map(([key]) => key),
+            { snapshot },
+          ));
+        yield found === undefined ? page : page.map(([key], at) => [key, found[at] ?? INVALID]);
       }
     } catch (error) {
       throw this.#failure(error, "read");
     } finally {
       this.#garbage?.onRead(iterator);
       await iterator.close();
+      await snapshot?.close();
     }
   }
 

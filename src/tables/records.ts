@@ -60,6 +60,8 @@ export interface StoreKeys {
   /** Exclusive. */
   readonly end: string;
   readonly reverse: boolean;
+  /** Also looks up each key as `get` does. A record that is not found in this way gets an invalid value. */
+  readonly looksUp?: boolean;
 }
 
 const FORMAT = "quorate-tables";

@@ -290,6 +290,32 @@ function tableIn(path: string): string | undefined {
   return readdirSync(path).find((name) => name.endsWith(".ldb"));
 }
 
+test("records reports a record as damaged if changed bits in a filter of LevelDB hide it from get", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+  folders.push(folder);
+  const keys = Array.from({ length: 300 }, (_, at) => String(1000 + at));
+  const first = await open(levelTables(folder));
+  for (const key of keys) first.left.set(key, 1);
+  await first.tables.durable?.flush(1);
+  await first.tables.durable?.close();
+  await (await open(levelTables(folder))).tables.durable?.close();
+  const path = join(folder, tableIn(folder) ?? "");
+  const bytes = readFileSync(path);
+  // The filters come before their name.
+  const at = bytes.lastIndexOf("filter.leveldb") - 100;
+  writeFileSync(path, bytes.fill(0, at, at + 2));
+
+  const { tables, left } = await open(levelTables(folder));
+  const damaged: string[] = [];
+  for await (const page of tables.records())
+    damaged.push(...page.flatMap(([name, value]) => (value === undefined ? name : [])));
+
+  const hidden = keys.filter((key) => left.get(key) === undefined);
+  expect(hidden).not.toEqual([]);
+  expect(damaged).toEqual(hidden.map((key) => `left/${key}`));
+  await tables.durable?.close();
+});
+
 test("a damaged LevelDB database is kept until another state is written", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
