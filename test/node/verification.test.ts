@@ -158,14 +158,33 @@ test("a quarantine outlasts a restart, from the first moment on and without a le
   expect(ledgers.quarantined).toEqual(["n2"]);
 });
 
-test("a member in memory that has the right state after a restart is checked again", async () => {
+test("a member in memory that has its wrong state again after a restart answers no read", async () => {
+  const ledgers = await start({ inMemory: true });
+  const { cluster } = ledgers;
+  await ledgers.fork({ n2: 5 });
+  await ledgers.add(...Array.from({ length: 60 }, (_, at) => `x${at}`));
+  await ledgers.verify();
+  await cluster.shutDown("n2");
+  const { node } = await cluster.boot("n2");
+  for (let ms = 0; ms < 1000; ms += 10) {
+    await expect(cluster.clock.settle(node.read())).rejects.toMatchObject({
+      code: "RAFT_NOT_LEADER",
+    });
+    await cluster.clock.advance(10);
+  }
+});
+
+test("a member in memory that has the right state after a restart is checked again at once", async () => {
   const ledgers = await start({ inMemory: true, node: { snapshot: { everyEntries: 10_000 } } });
   const { cluster } = ledgers;
   await ledgers.fork({ n2: 5 });
   await ledgers.verify();
   await cluster.shutDown("n2");
   await cluster.boot("n2");
-  await cluster.clock.until(() => cluster.node("n1").status().verification?.outcome === "equal");
+  await cluster.clock.until(
+    () => cluster.node("n2").status().verification?.outcome === "equal",
+    1000,
+  );
   expect(ledgers.quarantined).toEqual([]);
 });
 
@@ -303,7 +322,10 @@ describe("a member counts as unchecked", () => {
   });
 
   test("a leader that has missed the last result ends no quarantine", async () => {
-    const ledgers = await start({ size: 5 });
+    const ledgers = await start({
+      size: 5,
+      policy: ({ type }, _, to) => (type === "Verdict" && to === "n5" ? [] : [0]),
+    });
     const { cluster } = ledgers;
     await ledgers.fork({ n2: 5 });
     await cluster.shutDown("n5");

@@ -114,6 +114,11 @@ export class Checks {
     if (finding !== undefined) settle(check, from, finding);
   }
 
+  /** A member has connected. After a restart, it may need the last result. */
+  onPeer(): void {
+    this.#sentAt = -Infinity;
+  }
+
   /** Ends the check in progress, and rejects all callers. */
   end(error: RaftError): void {
     this.#check = undefined;

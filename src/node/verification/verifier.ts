@@ -47,6 +47,8 @@ export class Verifier {
   #reading: Reading | undefined;
   /** Whether the strikes of this member in the last result are those of its present state. */
   #isOwn = false;
+  /** Whether that is only assumed. A state in memory has no note, and a restart may or may not have brought back its fault. */
+  #isAssumed = false;
 
   constructor(context: NodeContext, host: VerifierHost) {
     this.#context = context;
@@ -143,11 +145,15 @@ export class Verifier {
         request.number === verification.number;
       // Without a majority, strikes are only carried on.
       const isJudged = isRead && verdictFor(id, verification)?.result === "differs";
+      const isFirst = this.last === undefined && this.#context.stateMachine.durable === undefined;
+      this.#isAssumed = !isJudged && (isFirst || this.#isAssumed);
       this.#save(
         this.#withOwnStrikes(verification),
-        isJudged || (this.#isOwn && this.#strikes > 0),
+        isJudged || isFirst || (this.#isOwn && this.#strikes > 0),
       );
-    } else if (this.#strikes > 0 && !this.#isOwn) {
+      if (!isFirst) return;
+    }
+    if (this.#strikes > 0 && (!this.#isOwn || this.#isAssumed)) {
       const nothing = { number: 0, progress: 0, checksum: undefined, problem: undefined };
       this.#send({
         type: "ChecksumReport",
