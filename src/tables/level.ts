@@ -72,7 +72,9 @@ export class LevelTableStore implements TableStore {
 
   get(key: string): Uint8Array | undefined {
     try {
-      return this.#database.getSync(key);
+      if (Buffer.byteLength(key) === key.length) return this.#database.getSync(key);
+      // classic-level 3.0.0 cuts off a text if its buffer for keys ends within a character. Bytes take twice as long.
+      return this.#database.getSync(Buffer.from(key), { keyEncoding: "buffer" });
     } catch (error) {
       throw this.#failure(error, "read");
     }

@@ -196,3 +196,23 @@ describe("tables are ordered maps that change together", () => {
     );
   });
 });
+
+test.each(["é", "€", "\u{1f600}"])(
+  "tables in LevelDB find a key of many characters %s after shorter ones",
+  async (character) => {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-tables-"));
+    const tables = levelTables(folder);
+    const table = tables.table("a", numberCodec);
+    const lengths = [1, 50, 100, 200, 400, 800];
+    const keyOf = (length: number): string => "a".repeat(length % 7) + character.repeat(length);
+    await tables.durable?.open("store");
+    for (const length of lengths) table.set(keyOf(length), length);
+    await tables.durable?.flush(1);
+
+    const found = lengths.map((length) => table.get(keyOf(length)));
+
+    await tables.durable?.close();
+    rmSync(folder, { recursive: true });
+    expect(found).toEqual(lengths);
+  },
+);
