@@ -49,17 +49,22 @@ export function readText(reader: ByteReader, length: number, { isLenient }: Read
 }
 
 /**
- * Returns whether msgpackr needs little memory for these bytes, and at most `maxValues` levels of the stack. Throws `RAFT_BAD_FRAME` if they end
+ * Returns whether msgpackr needs little memory for these bytes, and at most `maxLevels` levels of the stack. Throws `RAFT_BAD_FRAME` if they end
  * within a value.
  */
-export function isHarmless(bytes: Uint8Array, maxValues: number): boolean {
+export function isHarmless(bytes: Uint8Array, maxLevels: number): boolean {
   const tokens = new Tokens(bytes);
-  let bundles = 0;
+  let [bundles, levels] = [0, 0];
   for (let values = 0; !tokens.isAtEnd; values += 1) {
     const kind = tokens.next();
+    const type = tokens.skipContent(kind) ?? UNDEFINED;
     // Each bundle of strings can make msgpackr decode all bytes again.
-    if (tokens.skipContent(kind) === BUNDLE) bundles += 1;
-    if (values === maxValues || bundles > 1) return false;
+    if (type === BUNDLE) bundles += 1;
+    // Extensions hide where a value ends, so each one that can contain others counts. The numbers from 64 to 127 can stand for records.
+    const isRecord =
+      kind === "scalar" && Number(tokens.scalar) >= 64 && Number(tokens.scalar) < 128;
+    if (kind === "array" || kind === "map" || type !== UNDEFINED || isRecord) levels += 1;
+    if (values === MAX_VALUES || levels > maxLevels || bundles > 1) return false;
   }
   return true;
 }

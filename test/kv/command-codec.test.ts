@@ -255,3 +255,15 @@ test.each([
     expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
   );
 });
+
+test("format version 1 accepts a long transaction with an extension of msgpackr, as version 0.2.0 does", () => {
+  const then = Array.from({ length: 400 }, () => ({ ...put, value: Uint8Array.of(7) }));
+  const long = { type: "transaction", when: [], then, else: [] } as const;
+  const hex = Buffer.from(encodeCommand(long)).toString("hex");
+  const withTypedArray = Buffer.from(hex.replace("c40107", "d5740107"), "hex");
+
+  const decoded = decodeCommand(withTypedArray, 1);
+
+  expect(decoded && encodeCommand(decoded)).toEqual(encodeCommand(long));
+  expect(decodeCommand(withTypedArray, 2)).toBeUndefined();
+});
