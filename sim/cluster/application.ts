@@ -27,6 +27,8 @@ export interface Application<Operation extends ClientOperation = ClientOperation
 }
 
 interface MemberPlace {
+  readonly schedule: Schedule;
+  readonly scheduler: Scheduler;
   readonly slot: number;
   readonly clock: Clock;
   readonly store?: TableStore | undefined;

@@ -215,7 +215,7 @@ export class SimProcess {
     const { segmentBytes } = schedule.disk;
     return {
       storage: new LogStorage(this.disk.openFor(actor), { segmentBytes }),
-      stateMachine: application.member({ slot, clock, store }).stateMachine,
+      stateMachine: application.member({ schedule, scheduler, slot, clock, store }).stateMachine,
     };
   }
 
@@ -263,6 +263,8 @@ export class SimProcess {
     };
     try {
       const { stateMachine, onClient, whileLeading, observe } = application.member({
+        schedule,
+        scheduler,
         slot: this.slot,
         clock: incarnation.clock,
         store: this.#state?.openFor(actor),

@@ -92,7 +92,7 @@ export class StateDisk {
   }
 }
 
-/** Returns a store that reads records without any delay. Nothing is written. */
+/** Returns a store that has no delays. `open` writes to it if there are staged changes. */
 function storeOn(records: TableRecords): TableStore {
   return {
     open: async () => undefined,
@@ -100,7 +100,7 @@ function storeOn(records: TableRecords): TableStore {
     async *pages(range) {
       yield* records.pages(range);
     },
-    batch: () => Promise.reject(new Error("the state is only read")),
+    batch: async (changes) => records.apply([...changes]),
     clear: async () => undefined,
     close: async () => undefined,
   };

@@ -1,5 +1,7 @@
 /** Simulates the key-value store with its own client, and with checks that know its semantics. */
 
+import type { Clock } from "../../src/interfaces/clock.ts";
+import type { ConnectionHandler } from "../../src/interfaces/transport.ts";
 import { FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
 import { storeOfBuild } from "../../src/kv/store.ts";
 import { durableTables } from "../../src/tables/durable.ts";
@@ -7,6 +9,7 @@ import { memoryTables } from "../../src/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";
+import { NOTES } from "./hostile-program.ts";
 import { ledgerOptions } from "./ledger.ts";
 import { withDeliveries } from "./claim-checks.ts";
 import type { KvOperation } from "./operation.ts";
@@ -23,14 +26,46 @@ export function kvApplicationOf(
   formatVersionOf: (slot: number) => number,
 ): Application<KvOperation> {
   return {
-    member: ({ slot, clock, store }) => {
-      const tables = store === undefined ? memoryTables() : durableTables(store, clock);
-      return withDeliveries(
-        storeOfBuild(formatVersionOf(slot), { clock, tables, ...ledgerOptions(slot, clock) }),
-      );
+    member: ({
+      schedule: { stateOnDisk, oldFormatUntilMs = 0 },
+      scheduler,
+      slot,
+      clock,
+      store,
+    }) => {
+      const tables =
+        store === undefined
+          ? memoryTables()
+          : durableTables(store, clock, stateOnDisk?.maxChangedBytes);
+      const { machines = [], runCommands } = ledgerOptions(slot, clock);
+      const options = { clock, tables, machines: [...machines, NOTES], runCommands };
+      const member = storeOfBuild(formatVersionOf(slot), options);
+      return withDeliveries({
+        ...member,
+        onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
+        whileLeading: (cluster) =>
+          member.whileLeading(
+            scheduler.nowUs < 1000 * oldFormatUntilMs ? { ...cluster, formatVersion: 1 } : cluster,
+          ),
+      });
     },
     workload: (world) => new KvWorkload(world),
     checks: (ghost, schedule) =>
       new KvChecks(ghost, allowsLeases(schedule), steadyClocksOf(schedule)?.wrong?.untilUs),
   };
+}
+
+/** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (S27). */
+function reportingErrors(handler: ConnectionHandler, clock: Clock): ConnectionHandler {
+  const onFrame = handler.onFrame.bind(handler);
+  handler.onFrame = (frame) => {
+    try {
+      onFrame(frame);
+    } catch (error) {
+      clock.soon(() => {
+        throw error;
+      });
+    }
+  };
+  return handler;
 }

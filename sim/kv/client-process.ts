@@ -2,6 +2,7 @@
 
 import type { ClientOptions } from "../../src/client/options.ts";
 import { silentLogger } from "../../src/interfaces/logger.ts";
+import type { Caller, ClientLink } from "../../src/interfaces/transport.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
@@ -70,6 +71,17 @@ export function connect(
   const maxDelayMs = renewals.pick(delaysMs);
   const handles = handlesOf(calls, number, renewals, maxDelayMs);
   return { number, actor, clock, kv, calls, ...handles };
+}
+
+/** Returns a link to a node that believes to lead, for a client with a role. */
+export function linkToLeader(
+  { network, schedule, nodeAt }: Pick<WorkloadWorld<never>, "network" | "schedule" | "nodeAt">,
+  actor: Actor,
+  caller: Caller,
+): ClientLink {
+  const slots = Array.from({ length: schedule.nodes }, (_, slot) => slot);
+  const resolve = (): number | undefined => slots.find((slot) => nodeAt(slot)?.isLeader);
+  return new SimClientLink({ clients: network, actor, seed: schedule.seed, resolve, caller });
 }
 
 /**

@@ -1,25 +1,44 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import { decodeCommand, stampOf } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import { decodeCommand, senderOf, stampOf } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand, Sender } from "../../src/kv/protocol/commands.ts";
+import type { Caller } from "../../src/interfaces/transport.ts";
 import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
 import type { SessionCommand } from "../../src/protocol/sessions.ts";
 import type { GoldenLog } from "../safety/ghost.ts";
+
+/** The roles of hostile clients. The keys of their sessions are 1, 2 and 3. All other clients have random keys, and the role of a member. */
+export const HOSTILE_CALLERS: readonly Caller[] = [
+  { role: "application", name: "mallory" },
+  { role: "application", name: "mallorý" },
+  { role: "operator", name: "mallory" },
+];
 
 export interface Reading {
   readonly sessionCommand: SessionCommand | undefined;
   /** The command of the state machine in it, if any. */
   readonly command: KvCommand | undefined;
   readonly stamp?: ReturnType<typeof stampOf>;
+  /** The name that the leader has put in front of the command. */
+  readonly sender?: Sender | undefined;
+  /** The true sender, if it is a hostile client. */
+  readonly hostile?: Caller | undefined;
 }
 
 /** `formatVersion`: the format version of the store before this command. */
 export function readingOf(payload: Uint8Array, formatVersion: number): Reading {
   const sessionCommand = decodeSessionCommand(payload);
-  const holdsOne = sessionCommand?.type === "command" || sessionCommand?.type === "plain";
-  const command = holdsOne ? decodeCommand(sessionCommand.payload, formatVersion) : undefined;
-  return { sessionCommand, command, stamp: holdsOne ? stampOf(sessionCommand.payload) : undefined };
+  if (sessionCommand?.type !== "command" && sessionCommand?.type !== "plain")
+    return { sessionCommand, command: undefined };
+  const key = sessionCommand.type === "command" ? Number(sessionCommand.sessionKey) : 0;
+  return {
+    sessionCommand,
+    command: decodeCommand(sessionCommand.payload, formatVersion),
+    stamp: stampOf(sessionCommand.payload),
+    sender: senderOf(sessionCommand.payload),
+    hostile: HOSTILE_CALLERS[key - 1],
+  };
 }
 
 /** Returns the commands in a pack, or the command itself. */

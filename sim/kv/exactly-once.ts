@@ -88,11 +88,11 @@ export class OnceChecks {
 }
 
 function copyIn(payload: Uint8Array): Copy {
-  const { sessionCommand, command } = readingOf(payload, Infinity);
+  const { sessionCommand, command, hostile } = readingOf(payload, Infinity);
   if (sessionCommand?.type !== "command") return { name: undefined, texts: [] };
   return {
     name: `command ${sessionCommand.sequence} of session ${sessionCommand.sessionId} with key ${sessionCommand.sessionKey}`,
-    texts: textsWrittenBy(command),
+    texts: hostile === undefined ? textsWrittenBy(command) : [],
   };
 }
 

@@ -11,6 +11,9 @@ import { MILLION } from "../util/random.ts";
 import type { KvOperation } from "./operation.ts";
 import type { StoreModel } from "./store-model.ts";
 
+/** Hostile clients also choose lifetimes of more than this many milliseconds, which no run outlasts. */
+const LONG_MS = 23 * 3_600_000;
+
 export class LeaseChecks {
   readonly #ghost: Ghost;
   /** Highest difference between cluster time and the fastest clock that leases allow, in milliseconds. */
@@ -45,7 +48,13 @@ export class LeaseChecks {
 
   /** Checks that all leases and keys that can expire have done so. */
   checkRest({ locks, ends }: StoreModel): void {
-    const [left] = [...locks.leases.map(({ id }) => `lease ${id}`), ...ends.keys()];
+    const leases = locks.leases
+      .filter(({ ttlMs }) => ttlMs < LONG_MS)
+      .map(({ id }) => `lease ${id}`);
+    const keys = [...ends].flatMap(([key, end]) =>
+      "time" in end && end.time < LONG_MS ? key : [],
+    );
+    const [left] = [...leases, ...keys];
     if (left !== undefined)
       this.#ghost.report(
         "L12",

@@ -14,6 +14,7 @@ import { Model } from "./model.ts";
 import { indexIn, OnceChecks } from "./exactly-once.ts";
 import { partsOf, Readings } from "./decoded-commands.ts";
 import { QueueLimits } from "./queue-limits.ts";
+import { guardLeases } from "./rights-checks.ts";
 import { problemOf } from "./schedule-checks.ts";
 import { differenceFrom } from "./snapshot-difference.ts";
 
@@ -54,7 +55,10 @@ export class MachineChecks {
     while (model.lastIndex < golden.lastIndex) {
       const next = golden.at(model.lastIndex + 1);
       if (next === undefined) return;
+      const harm = guardLeases(model.store, next.entry, (at) => this.readings.at(at)?.hostile);
       this.#results[next.entry.index] = model.apply(next.entry, this.readings.at(next.entry.index));
+      const harmed = harm();
+      if (harmed !== undefined) this.#ghost.report("S53", harmed, undefined);
       const problem = this.#limits.problemIn(model.store.jobs);
       if (problem !== undefined) this.#ghost.report("S35", problem, undefined);
       if (this.readings.at(next.entry.index)?.command?.type === "clock") this.#checkSchedules();
@@ -68,13 +72,14 @@ export class MachineChecks {
     return this.#results[index];
   }
 
-  /** Returns all executed commands by index. Of several copies, only the first was executed. */
+  /** Returns all executed commands by index. Of several copies, only the first was executed. Leaves out those of hostile clients. */
   executed(): readonly GoldenCommand[] {
     this.follow();
     const commands: GoldenCommand[] = [];
     for (let index = 1; index <= this.#ghost.golden.lastIndex; index += 1) {
-      if (indexIn(this.#results[index]) !== index) continue;
-      for (const part of partsOf(this.readings.at(index)?.command)) {
+      const reading = this.readings.at(index);
+      if (indexIn(this.#results[index]) !== index || reading?.hostile !== undefined) continue;
+      for (const part of partsOf(reading?.command)) {
         const command = goldenCommand(index, part);
         if (command !== undefined) commands.push(command);
       }

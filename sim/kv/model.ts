@@ -99,7 +99,7 @@ export class Model {
   }
 
   #command(reading: Reading, entry: Entry): unknown {
-    const { sessionCommand, command, stamp } = reading;
+    const { sessionCommand, command } = reading;
     for (const [id, session] of this.#sessions) {
       if (session.lastActive >= entry.time - this.#limits.sessionTimeoutMs) break;
       this.#sessions.delete(id);
@@ -107,7 +107,7 @@ export class Model {
     if (sessionCommand === undefined) return { type: "refused", reason: "invalid-command" };
     switch (sessionCommand.type) {
       case "plain":
-        return this.store.apply(command, entry, stamp);
+        return this.store.apply(command, entry, reading);
       case "open":
         for (const id of this.#sessions.keys()) {
           if (this.#sessions.size < this.#limits.maxSessions) break;
@@ -132,7 +132,7 @@ export class Model {
 
   #once(
     { sessionKey, sessionId, sequence, lowestOutstanding }: NumberedCommand,
-    { command, stamp }: Reading,
+    reading: Reading,
     entry: Entry,
   ): unknown {
     const session = this.#sessions.get(sessionId);
@@ -154,7 +154,7 @@ export class Model {
     if (sequence - session.lowestOutstanding >= this.#limits.maxResultsPerSession) {
       return { type: "refused", reason: "window-full" };
     }
-    const result = this.store.apply(command, entry, stamp);
+    const result = this.store.apply(reading.command, entry, reading);
     const answer = { type: "applied", index: entry.index, result };
     // The leader runs the command of the machine again, under the same number.
     if (result.status === "again") return answer;

@@ -1,5 +1,6 @@
 /** A simple but slow model of leases and locks: arrays, which each command searches from the beginning. */
 
+import type { Sender } from "../../src/kv/protocol/commands.ts";
 import type { GrantLeaseCommand } from "../../src/kv/protocol/leases.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../src/kv/protocol/locks.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
@@ -9,7 +10,10 @@ interface NaiveLease {
   readonly ttlMs: number;
   /** The process that holds the lease. */
   readonly process: string;
+  readonly owner: Sender | undefined;
   renewedAt: number;
+  /** All lower numbers of requests count as used. */
+  lowest: number;
   readonly used: Set<number>;
 }
 
@@ -34,16 +38,20 @@ export class NaiveLocks {
     return copy;
   }
 
-  grant({ ttlMs, host, process }: GrantLeaseCommand, { index, time }: Moment): void {
-    const holder = `${process}@${host}`;
-    this.leases.push({ id: index, ttlMs, process: holder, renewedAt: time, used: new Set() });
+  grant(
+    { ttlMs, host, process }: GrantLeaseCommand,
+    { index, time }: Moment,
+    owner?: Sender,
+  ): void {
+    const lease = { id: index, ttlMs, process: process === 0 ? host : `${process}@${host}`, owner };
+    this.leases.push({ ...lease, renewedAt: time, lowest: 1, used: new Set() });
   }
 
   renew(id: number, lowestRequest: number, { time }: Moment): void {
     const lease = this.leases.find((each) => each.id === id);
     if (lease === undefined) return;
     lease.renewedAt = time;
-    for (let number = 1; number < lowestRequest; number += 1) lease.used.add(number);
+    lease.lowest = Math.max(lease.lowest, lowestRequest);
   }
 
   /** Ends all leases that were not renewed in time. Returns them, each with the first cluster time at which it has ended. */
@@ -61,10 +69,10 @@ export class NaiveLocks {
 
   /** Uses the number of a request. */
   useNumber(lease: number, request: number): "ok" | "lost" | "refused" {
-    const used = this.leases.find((each) => each.id === lease)?.used;
-    if (used === undefined) return "lost";
-    if (used.has(request)) return "refused";
-    used.add(request);
+    const found = this.leases.find((each) => each.id === lease);
+    if (found === undefined) return "lost";
+    if (request < found.lowest || found.used.has(request)) return "refused";
+    found.used.add(request);
     return "ok";
   }
 

@@ -5,6 +5,7 @@ import type { Expectation } from "../../src/kv/protocol/keys.ts";
 import type { TransactionClient } from "../../src/kv/client/transactions.ts";
 import type { ProgramType } from "../schedule/schedule.ts";
 import { cache, register, watch } from "./cache-programs.ts";
+import { hostile } from "./hostile-program.ts";
 import { ledger } from "./ledger-program.ts";
 import { elect, lock } from "./lock-programs.ts";
 import { broken, says } from "./process.ts";
@@ -28,6 +29,7 @@ export const PROGRAMS: Readonly<Record<ProgramType, Program>> = {
   register,
   ledger,
   "two-phase": twoPhase,
+  hostile,
 };
 
 /** The error with which the function of a transaction gives up. */

@@ -46,7 +46,11 @@ function problemOfDecision({ name, settings, added, decision }: NaiveSchedule): 
 }
 
 /** Returns the time between two occurrences, if it is always the same. */
-function periodOf({ cron = "", timeZone, everyMs }: ScheduleSettings): number | undefined {
+export function periodOf({
+  cron = "",
+  timeZone,
+  everyMs,
+}: Omit<ScheduleSettings, "data">): number | undefined {
   if (everyMs !== undefined) return everyMs;
   return timeZone === "UTC" ? PERIODS.get(cron) : undefined;
 }

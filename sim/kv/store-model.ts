@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand, KvResult, Sender } from "../../src/kv/protocol/commands.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
 import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
 import { readOf } from "../../src/kv/protocol/machine-calls.ts";
@@ -23,6 +23,7 @@ import { refusalOf } from "../../src/kv/machine/transactions.ts";
 import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
 import type { KvValue, StoredValue } from "../../src/kv/protocol/values.ts";
 import type { Moment } from "../../src/kv/machine/moment.ts";
+import { isObject } from "../../src/util/check-options.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
@@ -40,7 +41,13 @@ type End = { readonly time: number; readonly wallTime?: number } | { readonly le
 
 const OK: KvOperationResult = { status: "ok", previous: undefined };
 const INVALID: KvOperationResult = { status: "invalid-command", previous: undefined };
+const TOO_LARGE: KvOperationResult = { status: "too-large", previous: undefined };
 const LOST: KvOperationResult = { status: "lost", previous: undefined };
+
+const FOREIGN_LEASE = "an application may not give a key the lease of another client";
+
+/** Maximum total length of the values in the results of a transaction. */
+const MAX_ANSWER_LENGTH = 4 * 2 ** 20;
 
 /** The statuses of operations that do not end a transaction. */
 const SUCCESSES: ReadonlySet<string> = new Set(["ok", "added", "updated"]);
@@ -55,6 +62,8 @@ export class StoreModel {
   formatVersion = 1;
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
+  /** The sender of the current command. */
+  #sender: Sender | undefined;
 
   constructor(
     versions: Map<string, Version[]> = new Map(),
@@ -97,16 +106,45 @@ export class StoreModel {
   }
 
   /** Returns the expected result of a command, or of an invalid one. */
-  apply(command: KvCommand | undefined, moment: Moment, stamp?: Reading["stamp"]): KvResult {
+  apply(
+    command: KvCommand | undefined,
+    moment: Moment,
+    { stamp, sender }: Pick<Reading, "stamp" | "sender"> = {},
+  ): KvResult {
+    this.#sender = sender;
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.expire(this.locks.expire(moment), moment);
     this.#removeEnded(moment);
     this.jobs.assign(moment);
-    const answer = command === undefined ? INVALID : this.#execute(command, moment);
+    const answer = command === undefined ? INVALID : this.#executeIfAllowed(command, moment);
     // A command can end a lease, too.
     this.#removeEnded(moment);
     this.jobs.assign(moment);
     return answer;
+  }
+
+  #executeIfAllowed(command: KvCommand, moment: Moment): KvResult {
+    if (command.type !== "finish" && this.#givesForeignLease(command)) return { status: "foreign" };
+    const lease = "lease" in command ? command.lease : undefined;
+    if (typeof lease !== "number" || !this.#isForeign(lease)) return this.#execute(command, moment);
+    if (this.#sender?.isOperator === false) return { status: "foreign" };
+    const result = this.#execute(command, moment);
+    return result.status === "ok" ? { status: "ok", forcedLease: lease } : result;
+  }
+
+  /** Returns whether an application gives a key the lease of another client, at any depth of a command. Format version 1 allows that. */
+  #givesForeignLease(part: unknown): boolean {
+    if (this.formatVersion === 1 || this.#sender?.isOperator !== false) return false;
+    if (!isObject(part) || part instanceof Uint8Array) return false;
+    if (isObject(part["lease"])) return this.#isForeign(part["lease"]["id"]);
+    return Object.values(part).some((each) => this.#givesForeignLease(each));
+  }
+
+  #isForeign(lease: unknown): boolean {
+    const found = this.locks.leases.find(({ id }) => id === lease);
+    return (
+      found !== undefined && this.#sender !== undefined && !deepEqual(found.owner, this.#sender)
+    );
   }
 
   #execute(command: KvCommand, moment: Moment): KvResult {
@@ -135,7 +173,7 @@ export class StoreModel {
       case "effects":
         return this.#effects(command, moment);
       case "grant-lease":
-        this.locks.grant(command, moment);
+        this.locks.grant(command, moment, this.#sender);
         return OK;
       case "renew-lease": {
         const isAlive = this.#hasLease(command.lease);
@@ -271,6 +309,8 @@ export class StoreModel {
     const job = this.jobs.claimed(worker, end.claim);
     const isClaimed = job !== undefined && job.withdrawal === undefined;
     const operations = end.type === "done" && isClaimed ? end.operations : [];
+    if (this.#givesForeignLease(operations))
+      return this.jobs.end(worker, end, FOREIGN_LEASE, moment);
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];
     const refusal = refused && cause && refusalOf(refused, cause);
@@ -311,11 +351,15 @@ export class StoreModel {
   } {
     if (operations.length === 0) return { results: [], failedAt: -1, cause: undefined };
     const copy = this.clone();
-    const tried = operations.map((operation) => copy.#operate(operation, moment));
-    const failedAt = tried.findIndex(({ status }) => !SUCCESSES.has(status));
-    if (failedAt !== -1) return { results: [], failedAt, cause: tried[failedAt] };
+    let length = 0;
+    for (const [failedAt, operation] of operations.entries()) {
+      const tried = copy.#operate(operation, moment);
+      length += lengthOf(tried.previous?.value ?? "");
+      if (!SUCCESSES.has(tried.status)) return { results: [], failedAt, cause: tried };
+      if (length > MAX_ANSWER_LENGTH) return { results: [], failedAt, cause: TOO_LARGE };
+    }
     const results = operations.map((operation) => this.#operate(operation, moment));
-    return { results, failedAt, cause: undefined };
+    return { results, failedAt: -1, cause: undefined };
   }
 
   #operate(operation: TransactionOperation, moment: Moment): OperationResult {

@@ -67,6 +67,7 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
     case "register":
     case "ledger":
     case "two-phase":
+    case "hostile":
       return undefined;
     case "get":
       return { op: "get", key };

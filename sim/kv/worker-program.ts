@@ -10,6 +10,7 @@ import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
+import { periodOf } from "./schedule-checks.ts";
 import { workStubbornly } from "./stubborn-program.ts";
 import { pause } from "../../src/util/scope.ts";
 
@@ -100,7 +101,9 @@ export async function endSchedules(process: Process): Promise<Step> {
   // A copy of a command can arrive after its client has given up.
   await pause(clock, CALL_MS / 2);
   let all = await schedules();
-  const late = (): string | undefined => all.find(({ next = 0 }) => next <= clock.wallTime())?.name;
+  // The schedule of a hostile client may never occur.
+  const late = (): string | undefined =>
+    all.find((each) => periodOf(each) !== undefined && (each.next ?? 0) <= clock.wallTime())?.name;
   while (late() !== undefined && clock.now() < deadline) {
     await pause(clock, 100);
     all = await schedules();

@@ -124,6 +124,8 @@ export interface SimClientLinkOptions {
   /** The client's process. */
   readonly actor: Actor;
   readonly seed: number;
+  /** The name and the role of the client. By default, it may do everything. */
+  readonly caller?: Connection["caller"];
   /** Returns the node that has an address, or `"silent"` if the address drops all packets. */
   readonly resolve: (address: string) => number | "silent" | undefined;
 }
@@ -187,6 +189,7 @@ export class SimClientLink implements ClientLink {
 
     const pipe = new Pipe(clients, actor, transport.actor, () => this.#delayUs());
     pipe.member.relayTo = relayTo;
+    pipe.member.caller = this.#options.caller ?? pipe.member.caller;
     const server = transport.handler.onClient(pipe.member);
     if (server === undefined) return undefined;
     this.#open.add(pipe);

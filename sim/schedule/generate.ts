@@ -35,7 +35,39 @@ export interface GenerateOptions {
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
   const { profile = "default" } = options;
-  return profile === "raft" ? generateForRaft(seed, options) : generateWith(seed, profile, options);
+  if (profile === "raft") return generateForRaft(seed, options);
+  const schedule = generateWith(seed, profile, options);
+  return profile === "calm" ? schedule : withStaging(withOldFormat(withHostileClients(schedule)));
+}
+
+/** Replaces a few increments by hostile clients, in a third of the seeds. They start in groups with different roles. */
+function withHostileClients(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate hostile clients");
+  if (!rng.chance(333_333)) return schedule;
+  const chosen = schedule.operations.filter(({ type }) => type === "increment").slice(0, 6);
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const at = chosen.indexOf(operation);
+    const atMs = chosen[at - (at % 3)]?.atMs ?? 0;
+    return at === -1 ? operation : { ...operation, type: "hostile", key: at % 3, atMs };
+  });
+  return { ...schedule, operations };
+}
+
+function withOldFormat(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate old format");
+  if (!rng.chance(250_000)) return schedule;
+  return { ...schedule, oldFormatUntilMs: rng.below(schedule.durationMs) };
+}
+
+/** Leaves so little memory to a third of the states on disk that usual commands are staged, and batches end early. */
+function withStaging(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate staging");
+  if (schedule.stateOnDisk === undefined || !rng.chance(333_333)) return schedule;
+  return {
+    ...schedule,
+    raft: { ...schedule.raft, maxApplyBytes: rng.pick([200, 400]) },
+    stateOnDisk: { ...schedule.stateOnDisk, maxChangedBytes: rng.pick([50, 500, 2000]) },
+  };
 }
 
 /**
@@ -325,7 +357,7 @@ function withPrograms(
   rng: Rng,
   operations: readonly PlannedOperation[],
 ): readonly PlannedOperation[] {
-  const once = PROGRAM_TYPES.filter((type) => type !== "ledger" && type !== "two-phase");
+  const once = PROGRAM_TYPES.filter((type) => !["ledger", "two-phase", "hostile"].includes(type));
   const types = rng.shuffled([...once, "lock", "work"] as const);
   let groups = 0;
   let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];

@@ -215,6 +215,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, disk: PLAIN_DISK },
     { ...schedule, stateOnDisk: undefined },
     { ...schedule, stateOnDisk: schedule.stateOnDisk && {} },
+    { ...schedule, oldFormatUntilMs: undefined },
     { ...schedule, reportsCrashes: undefined },
     { ...schedule, verifyEveryMs: undefined },
     { ...schedule, clocks },

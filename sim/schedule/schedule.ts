@@ -42,6 +42,8 @@ export interface Schedule {
   readonly disk: DiskModel;
   /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
   readonly stateOnDisk?: StateModel | undefined;
+  /** Until this time, the store keeps format version 1, as if a member had an older build. */
+  readonly oldFormatUntilMs?: number | undefined;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */
@@ -114,6 +116,8 @@ export interface DiskModel {
 interface StateModel {
   /** This node loses its state in some of its crashes, but not its log. `undefined`: no node does. */
   readonly fragile?: number | undefined;
+  /** The tables stage their changes on the disk if these have more bytes. By default, they never have so many. */
+  readonly maxChangedBytes?: number | undefined;
 }
 
 /** The clock and the speed of a node. */
@@ -182,6 +186,8 @@ export const OPERATION_TYPES = [
   "ledger",
   /** A program that changes two databases with two-phase commit. With the key 0, it only runs recovery. */
   "two-phase",
+  /** A program that sends odd requests. The key chooses its role. */
+  "hostile",
 ] as const;
 export type OperationType = (typeof OPERATION_TYPES)[number];
 
@@ -196,6 +202,7 @@ export const PROGRAM_TYPES = [
   "register",
   "ledger",
   "two-phase",
+  "hostile",
 ] as const;
 export type ProgramType = (typeof PROGRAM_TYPES)[number];
 
