@@ -54,9 +54,11 @@ const ODD_JSON = ["-0", '"\\ud800"', '{"__proto__":1}', '{"$bytes":"!"}', " [ ] 
 export function oddCommand(material: Material): Uint8Array {
   const { rng, leases, workers, names } = material;
   // Random commands fit together better, so they reach deeper states.
-  let command = rng.chance(500_000)
-    ? randomCommand(rng, leases, workers)
-    : usual(material, commandRule, "");
+  const draw = (): unknown =>
+    rng.chance(500_000) ? randomCommand(rng, leases, workers) : usual(material, commandRule, "");
+  let command = draw();
+  // Few commands would give a key a lease, and even fewer within other operations.
+  if (rng.chance(200_000)) while (!JSON.stringify(command).includes('"lease":{')) command = draw();
   for (let changes = rng.below(4); changes > 0; changes -= 1)
     command = changed(material, commandRule, "", command);
   let bytes = withInvalidText(rng, encoded(material, command as KvCommand));
@@ -121,7 +123,9 @@ function changed(material: Material, rule: Rule, path: string, value: unknown): 
       path,
       value[at] ?? usual(material, parts.item, path),
     );
-    if (rng.chance(950_000)) return value.toSpliced(at, 1, item);
+    // A long list of large items would not fit into a request.
+    if (rng.chance(950_000) || JSON.stringify([item]).length > 4000)
+      return value.toSpliced(at, 1, item);
     return Array.from({ length: Math.min(parts.max, 1024) + rng.below(2) }, () => item);
   }
   const fields = Object.entries(fieldsOf(rule, value));

@@ -55,7 +55,8 @@ function withHostileClients(schedule: Schedule): Schedule {
 
 function withOldFormat(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate old format");
-  if (!rng.chance(250_000)) return schedule;
+  const isHostile = schedule.operations.some(({ type }) => type === "hostile");
+  if (!rng.chance(isHostile ? 500_000 : 125_000)) return schedule;
   return { ...schedule, oldFormatUntilMs: rng.below(schedule.durationMs) };
 }
 
