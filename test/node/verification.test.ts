@@ -167,7 +167,7 @@ test("a member in memory that has its wrong state again after a restart answers 
   await cluster.shutDown("n2");
   const { node } = await cluster.boot("n2");
   for (let ms = 0; ms < 1000; ms += 10) {
-    await expect(cluster.clock.settle(node.read())).rejects.toMatchObject({
+    await expect(cluster.clock.settle(node.read(undefined))).rejects.toMatchObject({
       code: "RAFT_NOT_LEADER",
     });
     await cluster.clock.advance(10);
