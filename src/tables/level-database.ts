@@ -3,7 +3,7 @@
 import { open, readdir, realpath, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
-import type { Level } from "level";
+import type { Iterator, IteratorOptions, Level } from "level";
 import {
   cannotLoad,
   codeOf,
@@ -74,6 +74,24 @@ async function sizesFor(path: string): Promise<object> {
   const { bavail, bsize } = await statfs(path);
   const isSmall = bavail * bsize < 512 * MIB;
   return isSmall ? { writeBufferSize: MIB, maxFileSize: MIB } : {};
+}
+
+/**
+ * Returns an iterator that sees the records of this moment, and holds no snapshot of LevelDB. While there is one, a compaction keeps several
+ * versions of a key and can put them into different files. LevelDB 1.20 then returns old values and deleted records (google/leveldb#320).
+ *
+ * An iterator keeps its files anyway, so it only needs the snapshot to begin. classic-level would keep its own one until the end.
+ */
+export function iteratorOf<Key>(
+  database: Database,
+  options: IteratorOptions<Key, Uint8Array>,
+): Iterator<Database, Key, Uint8Array> {
+  const snapshot = database.snapshot();
+  const iterator = database.iterator<Key, Uint8Array>({ ...options, snapshot });
+  // The iterator calls this method before each read, and it throws if the snapshot is closed.
+  snapshot.ref = () => undefined;
+  void snapshot.close();
+  return iterator;
 }
 
 /** Converts an error of an open database. */

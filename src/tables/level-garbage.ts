@@ -9,6 +9,7 @@
 
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
+import { iteratorOf } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 
 const BINARY = { keyEncoding: "buffer" } as const;
@@ -162,7 +163,7 @@ export class Garbage {
 
   async #garbageShareOf({ start, end }: Slice): Promise<number> {
     const range = { ...BINARY, gte: start, lt: end, highWaterMarkBytes: PROBE_BYTES };
-    const iterator = this.#database.iterator<Buffer, Uint8Array>(range);
+    const iterator = iteratorOf<Buffer>(this.#database, range);
     try {
       const records = await iterator.nextv(PROBE_RECORDS);
       const [next] = await iterator.nextv(1);

@@ -2,13 +2,14 @@
 
 import { mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { Tables } from "../interfaces/tables.ts";
 import { folderPath, throwIfInvalid } from "../util/check-options.ts";
 import { PRIVATE_FOLDER } from "../util/folders.ts";
 import { durableTables } from "./durable.ts";
-import { isLog, levelFailure, openLevel } from "./level-database.ts";
+import { isLog, iteratorOf, levelFailure, openLevel } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 import { Garbage } from "./level-garbage.ts";
 import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
@@ -80,20 +81,11 @@ export class LevelTableStore implements TableStore {
     }
   }
 
-  async *pages({
-    start,
-    end,
-    reverse,
-    looksUp,
-  }: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
-    const database = this.#database;
-    const snapshot = looksUp === true ? database.snapshot() : undefined;
-    // The iterator sees the records of this moment.
-    const iterator = database.iterator({
-      snapshot,
-      gte: start,
-      lt: end,
-      reverse,
+  async *pages(keys: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
+    const iterator = iteratorOf(this.#database, {
+      gte: keys.start,
+      lt: keys.end,
+      reverse: keys.reverse,
       highWaterMarkBytes: PAGE_BYTES,
     });
     this.#garbage?.onReading(iterator);
@@ -101,22 +93,30 @@ export class LevelTableStore implements TableStore {
       for (;;) {
         const page = await iterator.nextv(PAGE_RECORDS);
         if (page.length === 0) return;
-        // An iterator needs neither the filters of a file nor the keys of its index, so it misses damage in them.
-        const found =
-          snapshot &&
-          (await database.getMany(
-            page.map(([key]) => key),
-            { snapshot },
-          ));
-        yield found === undefined ? page : page.map(([key], at) => [key, found[at] ?? INVALID]);
+        yield keys.looksUp === true ? await this.#lookUp(page) : page;
       }
     } catch (error) {
-      throw this.#failure(error, "read");
+      throw error instanceof RaftError ? error : this.#failure(error, "read");
     } finally {
       this.#garbage?.onRead(iterator);
       await iterator.close();
-      await snapshot?.close();
     }
+  }
+
+  /**
+   * Replaces the values that `get` does not find. An iterator needs neither the filters of a file nor the keys of its index, so it misses
+   * damage in them. A record can also have changed since the page was read, and then a new iterator shows this.
+   */
+  async #lookUp(page: readonly TableRecord[]): Promise<readonly TableRecord[]> {
+    const isMissed = ([key, value]: TableRecord): boolean => !isSame(this.get(key), value);
+    const suspects = new Map(page.filter(isMissed));
+    const keys = [...suspects.keys()];
+    if (keys[0] === undefined) return page;
+    const lost = new Set<string>();
+    for await (const now of this.pages({ start: keys[0], end: `${keys.at(-1)}\0`, reverse: false }))
+      for (const [key, value] of now)
+        if (isSame(suspects.get(key), value) && isMissed([key, value])) lost.add(key);
+    return page.map(([key, value]) => [key, lost.has(key) ? INVALID : value]);
   }
 
   async batch(changes: Iterable<TableChange>, options: { readonly sync: boolean }): Promise<void> {
@@ -144,9 +144,11 @@ export class LevelTableStore implements TableStore {
   async clear({ start, end }: Omit<StoreKeys, "reverse">): Promise<void> {
     for (let first = start; this.#opened !== undefined;) {
       const { database } = this.#opened;
-      const keys = await database.keys({ gte: first, lt: end, limit: CLEARED_KEYS }).all();
+      const range = { gte: first, lt: end, limit: CLEARED_KEYS, values: false };
+      const keys = (await iteratorOf(database, range).all()).map(([key]) => key);
       const last = keys.at(-1);
-      if (last !== undefined) await this.#opened?.database.clear({ gte: first, lte: last });
+      // The method `clear` of the database would hold a snapshot.
+      await this.#opened?.database.batch(keys.map((key) => ({ type: "del", key })));
       // Deleted records would otherwise take up space until something is written near them, which may never happen. Usually there are
       // none, and a start of the member would take longer.
       const hasSpace = last !== undefined || (await database.approximateSize(first, end)) > 0;
@@ -199,4 +201,8 @@ export class LevelTableStore implements TableStore {
   #failure(error: unknown, what: string): Error {
     return levelFailure(error, `cannot ${what} the database in ${this.#path}`);
   }
+}
+
+function isSame(found: Uint8Array | undefined, value: Uint8Array): boolean {
+  return found !== undefined && Buffer.compare(found, value) === 0;
 }

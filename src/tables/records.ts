@@ -60,7 +60,7 @@ export interface StoreKeys {
   /** Exclusive. */
   readonly end: string;
   readonly reverse: boolean;
-  /** Also looks up each key as `get` does. A record that is not found in this way gets an invalid value. */
+  /** Also looks up each key as `get` does. A record that is not found in this way gets an invalid value. Not for a reverse range. */
   readonly looksUp?: boolean;
 }
 

@@ -464,3 +464,83 @@ test("an empty value of a TextEncoder does not count as damaged", async () => {
 
   expect((await texts.range().next()).value).toEqual(["empty", ""]);
 });
+
+test.each(["ж", "語", "😀"])(
+  "store rule 138: a key with many %s is found on the disk, whichever keys were read before",
+  async (character) => {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+    folders.push(folder);
+    const keys = ["", "a", "aa", "aaa"].map((start) => start + character.repeat(100));
+    const first = await open(levelTables(folder));
+    for (const [value, key] of keys.entries()) first.left.set(key, value);
+    await first.tables.durable?.flush(1);
+    await first.tables.durable?.close();
+
+    const found = [];
+    for (const key of keys) {
+      const { tables, left } = await open(levelTables(folder));
+      left.get("short");
+      found.push(left.get(key));
+      await tables.durable?.close();
+    }
+
+    expect(found).toEqual([0, 1, 2, 3]);
+  },
+);
+
+test.each([false, true])(
+  "store rule 138: a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
+  async (looksUp) => {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+    folders.push(folder);
+    const store = new LevelTableStore(folder);
+    await store.open({ isNew: false });
+    const change = (key: string, value?: Uint8Array) =>
+      store.batch([[key, value]], { sync: false });
+    // This compacts the files that contain the key.
+    const clear = (key: string) => store.clear({ start: key, end: `${key}0` });
+    for (const key of ["a", "b", "c", "k"]) await change(key, Uint8Array.of(1));
+    const reading = store.pages({ start: "a", end: "z", reverse: false, looksUp });
+    await reading.next();
+
+    // A file ends after this value, so the first value of the key would begin another one.
+    await change("k", randomBytes(2.5 * 2 ** 20));
+    await change("k");
+    await clear("a");
+    await clear("b");
+    await reading.return(undefined);
+    await clear("c");
+
+    expect(store.get("k")).toBeUndefined();
+    await store.close();
+  },
+);
+
+test.each([false, true])(
+  "a range of a LevelDB database keeps its records while they are deleted and compacted (looksUp: %s)",
+  async (looksUp) => {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+    folders.push(folder);
+    const store = new LevelTableStore(folder);
+    await store.open({ isNew: false });
+    const records = ["a", "b", "c", "d"].map((key) => [key, randomBytes(2 ** 20)] as const);
+    await store.batch(records, { sync: false });
+    const range = { start: "a", end: "z", reverse: false, looksUp };
+    const found = [];
+
+    for await (const page of store.pages(range)) {
+      found.push(...page.map(([key, value]) => [key, crc32(value)]));
+      await store.clear(range);
+      await store.batch(
+        [
+          ["c", Uint8Array.of(1)],
+          ["e", Uint8Array.of(1)],
+        ],
+        { sync: false },
+      );
+    }
+
+    expect(found).toEqual(records.map(([key, value]) => [key, crc32(value)]));
+    await store.close();
+  },
+);
