@@ -3,13 +3,14 @@
  * order. So it takes constant time to use a session, and to find the one that has not been used for the longest time. The
  * sessions are replicated state: they depend only on the log.
  *
- * All sessions are in memory. For snapshots and restarts, `save` puts those that were used since the last call into an
- * ordered table. Saved sessions are not modified any more. When one of them is used again, a copy takes its place.
+ * All sessions are in memory, but not their results, of which there can be millions. `save` encodes the sessions that were used since
+ * the last call into an ordered table. When one of them is used again, its results are read from there.
  */
 
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { arrayFrom, decode, detached, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
 import type { LogIndex } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
 import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { roughSizeOf } from "../protocol/responses.ts";
 import type { AppliedResult, Refused } from "../protocol/sessions.ts";
@@ -21,6 +22,13 @@ import type { LargeResult } from "./large-results.ts";
 
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;
+
+/**
+ * The sessions are saved when their results in memory have taken up so many sequence numbers. This also limits the time that saving takes,
+ * so each session counts as some more.
+ */
+const MAX_UNSAVED_NUMBERS = 100_000;
+const NUMBERS_PER_SESSION = 16;
 
 /** Stands for a result that the state machine has not returned yet, or that is stored in `LargeResults`. */
 const NOT_HERE: unique symbol = Symbol("not here");
@@ -38,41 +46,30 @@ export interface CachedResult<Result> {
   result: Result | typeof NOT_HERE | typeof VOID;
 }
 
-/**
- * A session. As instances of a class, all sessions have the same hidden class in V8, copies included. With object literals, each
- * flush made V8 compile the code of `apply` again.
- */
+/** Results by sequence number, from the lowest outstanding one. There can be gaps, because pipelined commands can overtake each other. */
+type Results<Result> = Ring<CachedResult<Result>>;
+
+/** A session. As instances of a class, all sessions have the same hidden class in V8. */
 export class Session<Result> implements Queued<Session<Result>> {
   readonly id: LogIndex;
   /** The random key with which the client has opened the session. */
   readonly key: bigint;
-  /** Number of calls of `save` before this object was created. If there were more since, the object is saved. */
-  readonly saves: number;
   /** Cluster time of its last command, in milliseconds. */
   lastActive: number;
   /** Log index of its last command. */
   lastIndex: LogIndex;
-  /**
-   * Results by sequence number, from the lowest outstanding one. There can be gaps, because pipelined commands can
-   * overtake each other.
-   */
-  readonly results: Ring<CachedResult<Result>>;
+  /** `undefined` if the session was not used since it was saved. */
+  results: Results<Result> | undefined = undefined;
   /** Position in the queue, which alone changes these three properties. */
   isQueued = false;
   ahead: Session<Result> | undefined = undefined;
   behind: Session<Result> | undefined = undefined;
 
-  constructor(
-    { id, key, lastActive, lastIndex }: SessionUse,
-    results: Ring<CachedResult<Result>>,
-    saves: number,
-  ) {
+  constructor({ id, key, lastActive, lastIndex }: SessionUse) {
     this.id = id;
     this.key = key;
-    this.saves = saves;
     this.lastActive = lastActive;
     this.lastIndex = lastIndex;
-    this.results = results;
   }
 }
 
@@ -84,9 +81,9 @@ interface Moment {
   readonly time: number;
 }
 
-/** A session, a large result, or the total size of all large results. */
+/** An encoded session, a large result, or the total size of all large results. */
 export type SavedItem<Result> =
-  | { readonly type: "session"; readonly session: Session<Result> }
+  | { readonly type: "session"; readonly use: SessionUse; readonly bytes: Uint8Array }
   | { readonly type: "large"; readonly index: LogIndex; readonly large: LargeResult<Result> }
   | { readonly type: "total"; readonly bytes: number };
 
@@ -107,7 +104,8 @@ export class SessionTable<Result> {
   readonly #onForget = (record: CachedResult<Result>): void => {
     if (!hasResult(record)) this.#forgotten.push(record);
   };
-  #saves = 0;
+  /** See `MAX_UNSAVED_NUMBERS`. */
+  #unsavedNumbers = 0;
   /** The same sessions again, the least recently used one first. */
   readonly #byUse = new LinkedQueue<Session<Result>>();
 
@@ -118,20 +116,23 @@ export class SessionTable<Result> {
 
   /** Reads the sessions that were saved. */
   static async load<Result>(saved: Table<SavedItem<Result>>): Promise<SessionTable<Result>> {
-    const items: SavedItem<Result>[] = [];
-    for await (const [, item] of saved.range()) items.push(item);
-    const total = items.find((item) => item.type === "total")?.bytes;
-    const table = new SessionTable(saved, total);
-    table.#saves = 1;
-    for (const item of items)
+    const total = saved.get("total");
+    const table = new SessionTable(saved, total?.type === "total" ? total.bytes : 0);
+    const sessions: Session<Result>[] = [];
+    for await (const [, item] of saved.range()) {
       if (item.type === "large") table.#large.restore(item.index, item.large);
-    const sessions = items.flatMap((item) => (item.type === "session" ? [item.session] : []));
+      if (item.type === "session") sessions.push(new Session(item.use));
+    }
     for (const session of sessions.toSorted((left, right) => left.lastIndex - right.lastIndex)) {
-      const copy = new Session(session, session.results, 0);
-      table.#sessions.set(copy.id, copy);
-      table.#byUse.add(copy);
+      table.#sessions.set(session.id, session);
+      table.#byUse.add(session);
     }
     return table;
+  }
+
+  /** Whether the batch must end, so that the results in memory can be saved. */
+  get isFull(): boolean {
+    return this.#unsavedNumbers > MAX_UNSAVED_NUMBERS;
   }
 
   get size(): number {
@@ -142,43 +143,56 @@ export class SessionTable<Result> {
     return this.#sessions.get(id);
   }
 
+  resultsOf(session: Session<Result>): Results<Result> {
+    if (session.results !== undefined) return session.results;
+    const item = this.#saved.get(keyOf(session));
+    if (item?.type === "session") return resultsFrom(arrayFrom(decode(item.bytes)));
+    throw new RaftError("RAFT_CORRUPT", `the state has lost the session ${session.id}`);
+  }
+
   /** Adds a session. Its id is the log index of the command that opens it. */
   add(key: bigint, { index, time }: Moment): void {
-    const use = { id: index, key, lastActive: time, lastIndex: index };
-    const session = new Session(use, new Ring<CachedResult<Result>>(1), this.#saves);
+    const session = new Session<Result>({ id: index, key, lastActive: time, lastIndex: index });
+    this.#keep(session, new Ring(1));
     this.#sessions.set(index, session);
     this.#byUse.add(session);
   }
 
-  /**
-   * Makes a session the most recently used one. Returns the session to continue with, which is a copy if the given
-   * one was saved.
-   */
-  touch(session: Session<Result>, { index, time }: Moment): Session<Result> {
-    const current = session.saves === this.#saves ? session : this.#replace(session);
-    if (this.#byUse.last !== current) {
+  /** Makes a session the most recently used one, and returns its results. Forgets those below `lowest`, for which the client no longer waits. */
+  touch(session: Session<Result>, { index, time }: Moment, lowest: number): Results<Result> {
+    const results = session.results ?? this.#keep(session, this.resultsOf(session));
+    if (this.#byUse.last !== session) {
       this.#byUse.delete(session);
-      this.#byUse.add(current);
+      this.#byUse.add(session);
     }
-    current.lastActive = time;
-    current.lastIndex = index;
-    return current;
+    session.lastActive = time;
+    session.lastIndex = index;
+    results.forgetBelow(lowest, this.#onForget);
+    return results;
+  }
+
+  /** Adds the record of a command that the state machine has not executed yet. */
+  begin(results: Results<Result>, sequence: number, index: LogIndex): CachedResult<Result> {
+    const record = newRecord<Result>(index);
+    this.#unsavedNumbers += Math.max(0, sequence + 1 - results.end);
+    results.set(sequence, record);
+    return record;
   }
 
   remove(session: Session<Result>): void {
+    for (const [, record] of this.resultsOf(session).entries()) {
+      // No command of this batch needs the results of a saved session.
+      if (session.results === undefined) this.#large.delete(record.index);
+      else this.#onForget(record);
+    }
     this.#sessions.delete(session.id);
     this.#byUse.delete(session);
     this.#saved.delete(keyOf(session));
-    for (const [, record] of session.results.entries()) this.#onForget(record);
-  }
-
-  /** Forgets the results below the number `lowest`, because the client no longer waits for them. */
-  forgetBelow({ results }: Session<Result>, lowest: number): void {
-    results.forgetBelow(lowest, this.#onForget);
   }
 
   /** Must be called at the end of each batch, when all results are stored and copies are answered. */
   endBatch(): void {
+    if (this.isFull) this.save();
     if (this.#forgotten.length === 0) return;
     for (const record of this.#forgotten) if (!hasResult(record)) this.#large.delete(record.index);
     this.#forgotten = [];
@@ -230,17 +244,19 @@ export class SessionTable<Result> {
   /** Saves everything that has changed since the last call. Must not be called while a command is being executed. */
   save(): void {
     // The sessions that were used since then are the most recently used ones.
-    for (let each = this.#byUse.last; each?.saves === this.#saves; each = each.ahead)
-      this.#saved.set(keyOf(each), { type: "session", session: each });
+    for (let each = this.#byUse.last; each?.results !== undefined; each = each.ahead) {
+      // Without the copy, the bytes would keep a larger buffer in memory.
+      const bytes = new Uint8Array(encode([SESSION, ...fieldsOf(each, each.results)]));
+      this.#saved.set(keyOf(each), { type: "session", use: new Session(each), bytes });
+      each.results = undefined;
+    }
     this.#saved.set("total", { type: "total", bytes: this.#large.totalBytes });
-    this.#saves += 1;
+    this.#unsavedNumbers = 0;
   }
 
-  /** Replaces a session by a copy, because the saved object must not change. */
-  #replace(session: Session<Result>): Session<Result> {
-    const copy = new Session(session, session.results.clone(), this.#saves);
-    this.#sessions.set(copy.id, copy);
-    return copy;
+  #keep(session: Session<Result>, results: Results<Result>): Results<Result> {
+    this.#unsavedNumbers += NUMBERS_PER_SESSION + results.end - results.lowest;
+    return (session.results = results);
   }
 }
 
@@ -248,8 +264,7 @@ function keyOf({ id }: Pick<Session<unknown>, "id">): string {
   return `session/${id}`;
 }
 
-/** Creates the record of a command that the state machine has not executed yet. */
-export function newRecord<Result>(index: LogIndex): CachedResult<Result> {
+function newRecord<Result>(index: LogIndex): CachedResult<Result> {
   return { type: "applied", index, result: NOT_HERE };
 }
 
@@ -276,7 +291,7 @@ function savedItemCodec<Result>(): ValueCodec<SavedItem<Result>> {
     encode(item) {
       switch (item.type) {
         case "session":
-          return encode([SESSION, ...fieldsOf(item.session)]);
+          return item.bytes;
         case "large":
           return encode([LARGE, item.index, item.large.start, item.large.result]);
         case "total":
@@ -284,18 +299,20 @@ function savedItemCodec<Result>(): ValueCodec<SavedItem<Result>> {
       }
     },
     decode(bytes) {
-      const [kind, ...fields] = arrayFrom(decode(bytes));
-      if (kind === SESSION) return { type: "session", session: sessionFrom(fields) };
-      if (kind === TOTAL) return { type: "total", bytes: naturalFrom(fields[0]) };
+      const fields = arrayFrom(decode(bytes));
+      const [kind, first, second, third] = fields;
+      if (kind === SESSION) return { type: "session", use: useFrom(fields), bytes };
+      if (kind === TOTAL) return { type: "total", bytes: naturalFrom(first) };
       if (kind !== LARGE) throw malformed("item of the sessions");
-      const large = { start: naturalFrom(fields[1]), result: detached(fields[2] as Result) };
-      return { type: "large", index: naturalFrom(fields[0]), large };
+      const large = { start: naturalFrom(second), result: detached(third as Result) };
+      return { type: "large", index: naturalFrom(first), large };
     },
+    sizeOf: (item) => (item.type === "session" ? item.bytes.length : 0),
   };
 }
 
-function fieldsOf<Result>(session: Session<Result>): unknown[] {
-  const { id, key, lastActive, lastIndex, results } = session;
+function fieldsOf<Result>(use: SessionUse, results: Results<Result>): unknown[] {
+  const { id, key, lastActive, lastIndex } = use;
   const kept = [...results.entries()].filter(([, record]) => !isVoid(record));
   const records = kept.map(([sequence, record]) =>
     hasResult(record) ? [sequence, record.index, record.result] : [sequence, record.index],
@@ -303,22 +320,23 @@ function fieldsOf<Result>(session: Session<Result>): unknown[] {
   return [id, bytesOf(key), lastActive, lastIndex, results.lowest, records];
 }
 
-function sessionFrom<Result>([
-  id,
-  key,
-  lastActive,
-  lastIndex,
-  lowest,
-  records,
-]: readonly unknown[]): Session<Result> {
-  if (lowest === 0) throw malformed("session");
-  const results = new Ring<CachedResult<Result>>(naturalFrom(lowest));
-  for (const fields of arrayFrom(records)) addResult(results, arrayFrom(fields));
-  const use = { lastActive: naturalFrom(lastActive), lastIndex: naturalFrom(lastIndex) };
-  return new Session({ id: naturalFrom(id), key: keyFrom(key), ...use }, results, 0);
+/** Also checks the results, so that an invalid snapshot is refused at once. */
+function useFrom(fields: readonly unknown[]): SessionUse {
+  const [, id, key, lastActive, lastIndex] = fields;
+  resultsFrom(fields);
+  const times = { lastActive: naturalFrom(lastActive), lastIndex: naturalFrom(lastIndex) };
+  return { id: naturalFrom(id), key: keyFrom(key), ...times };
 }
 
-function addResult<Result>(results: Ring<CachedResult<Result>>, fields: readonly unknown[]): void {
+function resultsFrom<Result>(fields: readonly unknown[]): Results<Result> {
+  const [lowest, records] = fields.slice(5);
+  if (lowest === 0) throw malformed("session");
+  const results = new Ring<CachedResult<Result>>(naturalFrom(lowest));
+  for (const each of arrayFrom(records)) addResult(results, arrayFrom(each));
+  return results;
+}
+
+function addResult<Result>(results: Results<Result>, fields: readonly unknown[]): void {
   const sequence = naturalFrom(fields[0]);
   const fits = sequence >= results.lowest && sequence - results.lowest < MAX_WINDOW;
   if (!fits || results.get(sequence) !== undefined) throw malformed("session");

@@ -54,14 +54,7 @@ import {
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { isPromise } from "../util/promises.ts";
-import {
-  isVoid,
-  makeVoid,
-  MAX_WINDOW,
-  newRecord,
-  savedSessionsIn,
-  SessionTable,
-} from "./session-table.ts";
+import { isVoid, makeVoid, MAX_WINDOW, savedSessionsIn, SessionTable } from "./session-table.ts";
 import type { CachedResult, SavedItem, Session } from "./session-table.ts";
 import { savedMarksIn, Timeline } from "./timeline.ts";
 import type { SavedMarks } from "./timeline.ts";
@@ -264,7 +257,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     let at = answers.length;
     // The batch ends before a copy of one of its commands, because the result of that command decides whether the copy is executed.
     const next = (): AppliedCommand | undefined => {
-      for (const { length } = fresh; at < commands.length; at += 1) {
+      for (const { length } = fresh; at < commands.length && !this.#table.isFull; at += 1) {
         const outcome = this.#admit(commands[at] as AppliedCommand, fresh);
         if (outcome === undefined) return undefined;
         admitted.push(outcome);
@@ -411,7 +404,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   #isCopy(decoded: NumberedCommand, fresh: readonly AppliedCommand[]): boolean {
-    const first = this.#find(decoded)?.results.get(decoded.sequence);
+    const first = this.#find(decoded)?.results?.get(decoded.sequence);
     return first !== undefined && first.index >= (fresh[0]?.index ?? Infinity);
   }
 
@@ -424,19 +417,16 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     const found = this.#find(decoded);
     if (found === undefined) return EXPIRED;
 
-    const session = this.#table.touch(found, command);
-    this.#table.forgetBelow(session, lowestOutstanding);
-    const first = session.results.get(sequence);
+    const results = this.#table.touch(found, command, lowestOutstanding);
+    const first = results.get(sequence);
     if (first !== undefined && !isVoid(first)) return first;
-    if (sequence < session.results.lowest) return FORGOTTEN;
+    if (sequence < results.lowest) return FORGOTTEN;
     // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest
     // number is always accepted.
-    if (sequence - session.results.lowest >= this.#limits.maxResultsPerSession) return WINDOW_FULL;
+    if (sequence - results.lowest >= this.#limits.maxResultsPerSession) return WINDOW_FULL;
 
     fresh.push(withPayload(command, payload));
-    const record = newRecord<Result>(command.index);
-    session.results.set(sequence, record);
-    return record;
+    return this.#table.begin(results, sequence, command.index);
   }
 }
 

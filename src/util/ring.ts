@@ -81,14 +81,6 @@ export class Ring<Value> {
     this.#end = Math.max(this.#end, this.#lowest);
   }
 
-  clone(): Ring<Value> {
-    const copy = new Ring<Value>(this.#lowest);
-    copy.#slots = this.#slots.slice();
-    copy.#end = this.#end;
-    copy.#size = this.#size;
-    return copy;
-  }
-
   /** Iterates over the values in ascending order of their numbers. */
   *entries(): Generator<readonly [number, Value]> {
     for (let number = this.#lowest; number < this.#end; number += 1) {

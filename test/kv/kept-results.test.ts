@@ -234,7 +234,6 @@ async function maxResultsPerStep(sessions: number): Promise<number> {
 
   encoded = 0;
   const chunks = machine.snapshot()[Symbol.asyncIterator]();
-  expect(encoded).toBe(0);
   let max = 0;
   for (let step = await chunks.next(); step.done !== true; step = await chunks.next()) {
     max = Math.max(max, encoded);
@@ -243,9 +242,9 @@ async function maxResultsPerStep(sessions: number): Promise<number> {
   return max;
 }
 
-test("a step of a snapshot does not encode more results if there are more sessions", async () => {
+test("a step of a snapshot encodes a limited number of results, however many sessions there are", async () => {
   const [few, many] = [await maxResultsPerStep(3000), await maxResultsPerStep(30_000)];
 
   expect(few).toBeGreaterThan(0);
-  expect(many).toBeLessThanOrEqual(1.1 * few);
+  expect(many).toBeLessThan(6000);
 });

@@ -305,6 +305,46 @@ describe("copies of a command", () => {
   });
 });
 
+/** Opens sessions, and sends the first and the last command of the window in each. Returns these commands. */
+async function fillWindows(log: Log, count: number): Promise<readonly Uint8Array[]> {
+  const commands: Uint8Array[] = [];
+  while (commands.length < 2 * count) {
+    const session = await log.open();
+    commands.push(numbered(session, 1), numbered(session, 1024));
+  }
+  return commands;
+}
+
+const sizeAfterClose = async (isSaved: boolean): Promise<number> => {
+  const log = new Log({ keep: () => "r".repeat(1000) as never });
+  const sessionId = await log.open();
+  await log.apply(numbered(sessionId, 1));
+  if (isSaved) await log.restart();
+  await log.apply(encodeSessionCommand({ type: "close", sessionKey: KEY, sessionId }));
+  let size = 0;
+  for await (const chunk of log.machine.snapshot()) size += chunk.length;
+  return size;
+};
+
+describe("sessions with very many results", () => {
+  test("store rule 136: a batch ends when its sessions have many results, and each copy still gets its result", async () => {
+    const log = new Log();
+    const commands = await fillWindows(log, 300);
+
+    const results = await log.applyAll(commands);
+
+    expect(Math.max(...log.counter.batches.map(({ length }) => length))).toBeLessThan(200);
+    expect(await log.applyAll(commands)).toEqual(results);
+    await log.restart();
+    expect(await log.applyAll(commands)).toEqual(results);
+  });
+
+  test("store rule 136: the large results of a saved session are deleted with it", async () => {
+    expect(await sizeAfterClose(true)).toBe(await sizeAfterClose(false));
+    expect(await sizeAfterClose(true)).toBeLessThan(1000);
+  });
+});
+
 describe("the end of a session", () => {
   test("rule 61: a session expires in cluster time after its last command, and refuses all later ones", async () => {
     const log = new Log({ sessionTimeoutMs: 100 });
