@@ -18,14 +18,14 @@ const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
 
 /**
  * Maximum size in bytes of the unread responses of all connections. The answer to a query can be computed again later. The result of a command
- * may be lost, so its limit is higher.
+ * may be lost, so there is room for all 256 commands that a client has in flight, even if each returns a value of 1 MiB.
  */
-export const MAX_UNREAD_BYTES = { answer: 64 * 2 ** 20, result: 160 * 2 ** 20 } as const;
+export const MAX_UNREAD_BYTES = { answer: 64 * 2 ** 20, result: 320 * 2 ** 20 } as const;
 
 /** Each connection may have so many unread bytes, whatever the others have. */
 const ALWAYS_ALLOWED_BYTES = 32 * 1024;
 
-/** If the limit is reached, connections are closed whose clients have read nothing for this many milliseconds. */
+/** If the limit for answers is reached, connections are closed whose clients have read nothing for this many milliseconds. */
 const STALLED_MS = 10_000;
 
 /**
@@ -38,7 +38,7 @@ const REPORT_WAITING_AT = 32;
 /** The unread responses of all connections of a member. */
 export interface Unread {
   bytes: number;
-  /** The outboxes that have more than they are always allowed. */
+  /** The outboxes that have more than they are always allowed. The one whose client has read nothing for the longest time is the first. */
   readonly large: Set<Outbox>;
 }
 
@@ -95,13 +95,10 @@ export class Outbox {
   /** Returns whether a response of this size may be added. One connection gets at most half of the room for answers. */
   hasRoomFor(bytes: number, kind: keyof typeof MAX_UNREAD_BYTES): boolean {
     if (this.#bytes + bytes <= ALWAYS_ALLOWED_BYTES) return true;
-    const { unread, clock } = this.#options;
     const max = MAX_UNREAD_BYTES[kind];
-    if (unread.bytes < max && (kind === "result" || 2 * this.#bytes < max)) return true;
+    if (this.#options.unread.bytes < max && (kind === "result" || 2 * this.#bytes < max))
+      return true;
     this.#hasRefused = true;
-    if (unread.bytes < max) return false;
-    const since = clock.now() - STALLED_MS;
-    for (const each of unread.large) if (each.#readAt < since) each.#connection.close();
     return false;
   }
 
@@ -118,8 +115,9 @@ export class Outbox {
     if (this.#isBehind) this.heldBack += 1;
     if (this.#responseBytes > TARGET_FRAME_BYTES || this.#responses.length >= MAX_ITEMS_PER_FRAME)
       this.#encode();
-    this.#count(this.#bytes + bytes);
+    this.#recount();
     this.#flushSoon();
+    this.#closeStalled();
   }
 
   /** Tells the client soon that a request waits. */
@@ -132,7 +130,8 @@ export class Outbox {
   }
 
   onDrained(): void {
-    if (this.#bytes > ALWAYS_ALLOWED_BYTES) this.#readAt = this.#options.clock.now();
+    // `#recount` adds it again as the last one.
+    this.#options.unread.large.delete(this);
     if (this.#isBehind) this.#flush();
     else this.#recount();
   }
@@ -143,7 +142,7 @@ export class Outbox {
     this.#reportTimer?.cancel();
     this.#responses = [];
     this.#frames = [];
-    this.#count(0);
+    this.#recount();
   }
 
   #flushSoon(): void {
@@ -187,19 +186,25 @@ export class Outbox {
   }
 
   #recount(): void {
-    this.#count(this.#responseBytes + this.#frameBytes + this.#connection.bufferedBytes);
+    const { unread, clock } = this.#options;
+    const waiting = this.#responseBytes + this.#frameBytes + this.#connection.bufferedBytes;
+    const bytes = this.#closed ? 0 : waiting;
+    unread.bytes += bytes - this.#bytes;
+    if (bytes > ALWAYS_ALLOWED_BYTES && !unread.large.has(this)) {
+      this.#readAt = clock.now();
+      unread.large.add(this);
+    } else if (bytes <= ALWAYS_ALLOWED_BYTES && this.#bytes > bytes) unread.large.delete(this);
+    this.#bytes = bytes;
   }
 
-  #count(given: number): void {
+  #closeStalled(): void {
     const { unread, clock } = this.#options;
-    const bytes = this.#closed ? 0 : given;
-    const wasLarge = this.#bytes > ALWAYS_ALLOWED_BYTES;
-    unread.bytes += bytes - this.#bytes;
-    this.#bytes = bytes;
-    if (wasLarge === bytes > ALWAYS_ALLOWED_BYTES) return;
-    this.#readAt = clock.now();
-    if (wasLarge) unread.large.delete(this);
-    else unread.large.add(this);
+    if (unread.bytes < MAX_UNREAD_BYTES.answer) return;
+    for (const each of unread.large) {
+      if (each.#readAt + STALLED_MS > clock.now()) return;
+      each.close();
+      each.#connection.close();
+    }
   }
 
   #reportWaiting(): void {

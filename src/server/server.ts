@@ -150,8 +150,14 @@ const CONSISTENCY = {
  */
 const CLOSE_FACTOR = 8;
 
-/** Maximum size in bytes of the unanswered queries of all clients together, without the first `SMALL_BYTES` of each. */
-const MAX_QUERY_BYTES_OF_ALL = 4 * 2 ** 20;
+/**
+ * Maximum size in bytes of the unanswered queries of all clients together, without the first `SMALL_BYTES` of each. Queries that wait for a
+ * change can stay forever, so they must leave room for the others.
+ */
+const MAX_QUERY_BYTES_OF_ALL = { running: 8 * 2 ** 20, waiting: 4 * 2 ** 20 };
+
+/** A request about the members needs as much memory as a query of this size. */
+const MEMBER_REQUEST_BYTES = 4096;
 
 /** A query or a response of this size is only limited by its number. */
 const SMALL_BYTES = 256;
@@ -161,12 +167,18 @@ const SMALL_BYTES = 256;
  * cannot keep the others from waiting.
  */
 const MAX_WAITING_OF_ALL = 65_536;
-const WAITING_ALWAYS_ALLOWED = 64;
+const WAITING_ALWAYS_ALLOWED = 16;
 
 /** For this time in milliseconds, the success of a ping also answers others. Otherwise each idle client would cause rounds of heartbeats. */
 const PONG_LIFE_MS = 50;
 
 const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
+
+const NOT_READING = rejection("RAFT_OVERLOADED", "the client is not reading its responses");
+const TOO_MANY_WAITING = rejection(
+  "RAFT_OVERLOADED",
+  "too many queries are waiting on this member",
+);
 
 const UNREAD = "clients have not read earlier responses of this member yet";
 const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
@@ -335,8 +347,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
     this.#shared.waiting += 1;
     if (this.#closed) return cancel(CANCELLED);
     const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : MAX_WAITING;
-    if (this.#waiting.size > max)
-      return cancel(rejection("RAFT_OVERLOADED", "too many queries are waiting on this member"));
+    if (this.#waiting.size > max || this.#lacksRoom(id, "waiting")) return cancel(TOO_MANY_WAITING);
     this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
     this.#outbox.addWaiting(id);
   }
@@ -460,8 +471,8 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
 
   #changeMembers(id: number, query: unknown): void {
     const request = memberRequestFrom(query);
+    if (!this.#begin(id, MEMBER_REQUEST_BYTES)) return;
     const controller = new AbortController();
-    this.#outstanding += 1;
     this.#onWaiting(id, (error) => controller.abort(error));
     runMemberRequest(this.#host, request, this.#guard, controller.signal).then(
       (done) => this.#answer({ type: "done", id, ...done }),
@@ -470,29 +481,34 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
   }
 
   #read({ id, type, query: value, bytes = 0 }: ClientRequest & { readonly type: ReadType }): void {
-    const isLarge = bytes > SMALL_BYTES;
     let query: Query;
     try {
-      // Greedy clients cannot keep the others from asking.
-      if (
-        isLarge &&
-        this.#shared.queryBytes > MAX_QUERY_BYTES_OF_ALL &&
-        this.#largeQueries.size > 0
-      )
-        throw rejection("RAFT_OVERLOADED", "too many large queries are waiting on this member");
       query = this.#options.parseQuery(value, this.#reader);
     } catch (error) {
       if (!isRaftError(error)) throw error;
       this.#respond({ type: "failed", id, error });
       return;
     }
-    if (isLarge) {
-      this.#largeQueries.set(id, bytes - SMALL_BYTES);
-      this.#shared.queryBytes += bytes - SMALL_BYTES;
-    }
-    this.#outstanding += 1;
+    if (!this.#begin(id, bytes)) return;
     this.#shared.reads.onRequest();
     this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
+  }
+
+  /** Counts a query of this size until it is answered. Refuses it and returns false if there is no room. */
+  #begin(id: number, bytes: number): boolean {
+    this.#outstanding += 1;
+    if (bytes <= SMALL_BYTES) return true;
+    this.#largeQueries.set(id, bytes - SMALL_BYTES);
+    this.#shared.queryBytes += bytes - SMALL_BYTES;
+    if (!this.#lacksRoom(id, "running")) return true;
+    this.#fail(id, TOO_MANY_WAITING);
+    return false;
+  }
+
+  /** Each client may have one large query, so that greedy clients cannot keep the others from asking. */
+  #lacksRoom(id: number, kind: keyof typeof MAX_QUERY_BYTES_OF_ALL): boolean {
+    const isAdditional = this.#largeQueries.size > 1 && this.#largeQueries.has(id);
+    return isAdditional && this.#shared.queryBytes > MAX_QUERY_BYTES_OF_ALL[kind];
   }
 
   #sendBackup(id: number, part: number): void {
@@ -510,10 +526,7 @@ class ClientServer<Query, Result, Answer> implements ConnectionHandler, Completi
         `this connection has ${this.#outstanding} unanswered requests`,
       );
     }
-    if (this.#outbox.isBehind) {
-      return rejection("RAFT_OVERLOADED", "the client is not reading its responses");
-    }
-    return undefined;
+    return this.#outbox.isBehind ? NOT_READING : undefined;
   }
 
   #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {

@@ -86,6 +86,14 @@ class World {
     this.connection.join(undefined, this.handler);
   }
 
+  /** Opens another connection to the same node. */
+  connect(): FakeConnection {
+    const connection = new FakeConnection(this.clock, "other");
+    const options = { clock: this.clock, parseQuery, toPlain: unchanged, answerToPlain: unchanged };
+    connection.join(undefined, serveClient(this.host, connection, options));
+    return connection;
+  }
+
   receive(...requests: readonly ClientRequest[]): void {
     this.connection.receive(requestFrame(requests));
   }
@@ -400,6 +408,155 @@ test("serveClient throws if an option is invalid or unknown", () => {
       expect.objectContaining({ code: "RAFT_INVALID_OPTION" }),
     );
   }
+});
+
+/** Returns the responses so far, as "done" or as the code and the outcome of their errors. */
+function outcomesOn({ sent }: FakeConnection): readonly string[] {
+  return sent.flatMap(decodeResponses).flatMap((item) => {
+    if (item.type === "failed") return `${item.error.code} ${item.error.outcome}`;
+    return item.type === "done" ? "done" : [];
+  });
+}
+
+function numberOf(outcomes: readonly string[], outcome: string): number {
+  return outcomes.filter((each) => each === outcome).length;
+}
+
+/** Sends queries on a new connection that reads nothing yet, and answers each with the value. */
+async function ask(world: World, queries: number, value: Uint8Array): Promise<FakeConnection> {
+  const connection = Object.assign(world.connect(), { isSlow: true });
+  for (let id = 0; id < queries; id += 1)
+    connection.receive(requestFrame([{ type: "read", id, query: "k" }]));
+  for (const [id, handler] of world.readHandlers.splice(0).entries())
+    handler.completed(id, 1, value);
+  await world.clock.settle();
+  return connection;
+}
+
+function readAll(connection: FakeConnection): readonly string[] {
+  connection.isSlow = false;
+  connection.drain();
+  return outcomesOn(connection);
+}
+
+describe("the responses that clients have not read", () => {
+  const REFUSED = "RAFT_OVERLOADED rejected";
+  const large = new Uint8Array(MIB);
+
+  test("store rule 132: one connection gets half of the room for answers, and all of them share 64 MiB", async () => {
+    const world = new World();
+
+    const connections = [
+      await ask(world, 33, large),
+      await ask(world, 33, large),
+      await ask(world, 1, large),
+    ];
+    const modest = await ask(world, 2, new Uint8Array(30_000));
+
+    expect(readAll(modest)).toEqual(["done", REFUSED]);
+    expect(
+      connections.map(readAll).map((all) => [numberOf(all, "done"), numberOf(all, REFUSED)]),
+    ).toEqual([
+      [32, 1],
+      [32, 1],
+      [0, 1],
+    ]);
+    expect(readAll(await ask(world, 1, large))).toEqual(["done"]);
+  });
+
+  test("store rule 132: a member computes no answers for a connection that has no room, until its client reads", async () => {
+    const world = new World();
+    world.connection.isSlow = true;
+    world.receive(
+      ...Array.from({ length: 33 }, (_, id) => ({ type: "read", id, query: "k" }) as const),
+    );
+    const [handler] = world.readHandlers;
+
+    for (let id = 0; id < 33; id += 1) handler?.completed(id, 1, large);
+
+    expect(handler?.refusal?.()).toMatchObject({ code: "RAFT_OVERLOADED" });
+    await world.clock.settle();
+    readAll(world.connection);
+    expect(handler?.refusal?.()).toBeUndefined();
+  });
+
+  test("store rule 132: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome", async () => {
+    const world = new World();
+    world.connection.isSlow = true;
+    world.receive(...Array.from({ length: 321 }, (_, id) => propose(id)));
+
+    for (const { handler, requestId } of world.submitted) handler.completed(requestId, 1, large);
+    await world.clock.settle();
+
+    const outcomes = readAll(world.connection);
+    expect([numberOf(outcomes, "done"), outcomes.at(-1)]).toEqual([320, "RAFT_OVERLOADED unknown"]);
+  });
+
+  test("store rule 132: texts count by their bytes as soon as they are encoded", async () => {
+    const world = new World();
+    const connection = await ask(world, 32, "語".repeat(MIB) as never);
+    expect(numberOf(readAll(connection), "done")).toBe(11);
+  });
+
+  test("store rule 132: without room, any response closes the connections that have read nothing for 10 seconds", async () => {
+    const world = new World();
+    const [slow, deaf] = [await ask(world, 32, large), await ask(world, 31, large)];
+    await world.clock.advance(9_999);
+    // This client reads 4 MiB, and others take the room.
+    slow.drain();
+    const late = await ask(world, 10, large);
+    expect(deaf.closed).toBe(false);
+
+    await world.clock.advance(1);
+    world.receive({ type: "status", id: 0 });
+
+    expect([slow, deaf, late].map(({ closed }) => closed)).toEqual([false, true, false]);
+  });
+});
+
+function send(connection: FakeConnection, from: number, to: number, request: object): void {
+  for (let id = from; id < to; id += 1)
+    connection.receive(requestFrame([{ ...request, id } as ClientRequest]));
+}
+
+describe("the queries that a member has not answered", () => {
+  const LARGE = "q".repeat(4096 + 256 - 3);
+
+  test("store rule 133: large queries share 8 MiB, but each client can send small ones and one large one", async () => {
+    const world = new World();
+    for (let client = 0; client < 2; client += 1)
+      send(world.connect(), 0, 1024, { type: "read", query: LARGE });
+
+    send(world.connection, 0, 2, { type: "read", query: LARGE });
+    send(world.connection, 2, 4, { type: "read", query: "small" });
+
+    expect(world.reads).toHaveLength(2048 + 1 + 2);
+    expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
+  });
+
+  test("store rule 133: large queries that wait get half of the room, so their client can still ask", async () => {
+    const world = new World();
+    for (let id = 0; id < 1025; id += 1) {
+      send(world.connection, id, id + 1, { type: "read", query: LARGE });
+      const handler = world.readHandlers[id];
+      handler?.waiting?.(id, 1, (error) => handler.failed(id, error));
+    }
+
+    send(world.connection, 1025, 1027, { type: "read", query: LARGE });
+
+    expect(world.reads).toHaveLength(1027);
+    expect(await world.responses()).toMatchObject([{ id: 1024, type: "failed" }]);
+  });
+
+  test("store rule 133: only about a thousand requests can wait for the members", async () => {
+    const world = new World();
+    world.host.ready = ({ signal }) =>
+      signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);
+
+    send(world.connection, 0, 3000, membersRequest(0, "ready"));
+
+    expect((await world.responses()).length).toBeGreaterThan(1900);
+  });
 });
 
 describe("members", () => {
