@@ -111,6 +111,8 @@ export class DurableTable<Value> implements Table<Value> {
   }
 
   noteMissing(key: string): void {
+    // The key may never get a record, for example if its transaction is undone.
+    if (this.#missing.size >= 2 * MAX_NOT_FOUND + this.#recent.size) return;
     // A record that was deleted since the last flush began can still be in the database.
     if (this.#recent.get(key) === undefined) this.#missing.add(key);
   }

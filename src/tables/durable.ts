@@ -59,6 +59,7 @@ const MAX_CHANGED_BYTES = 16 * 2 ** 20;
 /** Begins the paths of staged changes. It comes after the names of all tables. */
 const STAGED = "~";
 const NOTE = "~~note";
+const STAGED_BATCH_BYTES = 128 * 1024;
 const DELETION = new Uint8Array(0);
 
 /** The paths of all tables. */
@@ -333,16 +334,18 @@ class DurableTables implements Tables, DurableState, TableMemory {
     if (isNewGeneration) this.#clearOthers();
   }
 
-  /** Writes the changes in memory as one batch: to the stage, unless that is empty. */
+  /** Writes the changes in memory: as one batch, or to the stage unless that is empty. */
   async #writeChanges(meta: Meta, options: { readonly sync: boolean }): Promise<void> {
     const changes = encoded(this.#changesOf((table) => table.beginFlush()));
     Object.assign(this.#usage, { recentBytes: 0, flushingBytes: this.#usage.recentBytes });
     const prefix = dataPath(this.#generation);
-    const records =
-      this.#stage === "empty"
-        ? sealed(prefix, changes)
-        : sealed(prefix + STAGED, changes, DELETION);
-    await this.#write(meta, records, options);
+    if (this.#stage === "empty") await this.#write(meta, sealed(prefix, changes), options);
+    else {
+      // LevelDB keeps several copies of a batch in memory.
+      for (const part of inParts(sealed(prefix + STAGED, changes, DELETION)))
+        await this.#write(this.#meta, part, { sync: false });
+      await this.#write(meta, [], options);
+    }
     for (const table of this.#tables.values()) table.endFlush();
     this.#usage.flushingBytes = 0;
   }
@@ -559,6 +562,18 @@ function* sealed(
 ): Generator<TableChange> {
   for (const [path, value] of changes)
     yield [prefix + path, value === DELETED ? deletion : seal(path, value)];
+}
+
+function* inParts(changes: Iterable<TableChange>): Generator<readonly TableChange[]> {
+  let [part, bytes]: [TableChange[], number] = [[], 0];
+  for (const change of changes) {
+    part.push(change);
+    bytes += CHANGE_BYTES + change[0].length + (change[1]?.length ?? 0);
+    if (bytes < STAGED_BATCH_BYTES) continue;
+    yield part;
+    [part, bytes] = [[], 0];
+  }
+  yield part;
 }
 
 function* joined<Item>(first: Iterable<Item>, second: Iterable<Item>): Generator<Item> {
