@@ -106,8 +106,8 @@ export interface StateMachine<
   encodeCommand?(command: Command): Uint8Array;
   /**
    * Checks a command before it enters the log, also if a client has sent it. `payload` is what `apply` would receive. If it throws, the
-   * command is rejected with `RAFT_INVALID_COMMAND` and this message. An error with the code `RAFT_TOO_LARGE` or `RAFT_FORBIDDEN` keeps its
-   * code. Commands that are in the log already are not checked again.
+   * command is rejected with `RAFT_INVALID_COMMAND` and this message. An error with the code `RAFT_TOO_LARGE`, `RAFT_FORBIDDEN` or
+   * `RAFT_OVERLOADED` keeps its code. Commands that are in the log already are not checked again.
    */
   checkCommand?(payload: Uint8Array): void;
   /**

@@ -75,7 +75,7 @@ export interface RepairOptions extends NodeCallOptions {
 }
 
 /** The codes that `StateMachine.checkCommand` can choose. */
-const CODES_OF_CHECKS = ["RAFT_TOO_LARGE", "RAFT_FORBIDDEN"] as const;
+const CODES_OF_CHECKS = ["RAFT_TOO_LARGE", "RAFT_FORBIDDEN", "RAFT_OVERLOADED"] as const;
 
 /** Replaces a transport that has failed to start. That one stays open, because another node may be using it. */
 const UNUSED_TRANSPORT: Pick<Transport, "close"> = { close: () => Promise.resolve() };

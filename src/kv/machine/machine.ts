@@ -5,6 +5,7 @@
 
 import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
+import type { RaftError } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Clock } from "../../interfaces/clock.ts";
 import type {
@@ -57,7 +58,7 @@ import type { TransactionOperation } from "../protocol/transactions.ts";
 import { Deadlines } from "./deadlines.ts";
 import { Format } from "./format.ts";
 import { JobAnswers, topicOfDeadLetters } from "./jobs/answers.ts";
-import { Attendance } from "./jobs/attendance.ts";
+import { Attendance, MAX_WORKERS } from "./jobs/attendance.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Schedules } from "./jobs/schedules.ts";
 import { Keys } from "./keys.ts";
@@ -188,27 +189,31 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     return runSteps(this.#applyAll(next, maxBytes));
   }
 
-  /**
-   * Throws if a command must not enter the log. While the format version is 1, `apply` accepts commands that harm members of version 0.2.0, so the
-   * leader refuses them instead. It judges by its present state.
-   */
+  /** Throws if a command must not enter the log. */
   checkCommand(payload: Uint8Array): void {
     const command = screenCommand(payload);
-    if (command === undefined || this.#format.version > 1) return;
-    // A worker reports these two codes as the failure of a job.
-    const code = command.type === "finish" ? "RAFT_INVALID_COMMAND" : "RAFT_FORBIDDEN";
-    const obstacle = this.#obstacleOrNone(command, senderOf(payload));
-    if (obstacle === FOREIGN) throw rejection(code, FOREIGN_LEASE);
-    if (obstacle === EXCESSIVE) throw rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH);
-  }
-
-  #obstacleOrNone(command: KvCommand, sender: Sender | undefined): Obstacle | undefined {
+    let refusal: RaftError | undefined;
     try {
-      return this.#obstacleTo(keysAndWritesIn(command), sender);
+      refusal = command && this.#refusalOf(command, payload);
     } catch {
       // The state is closed or damaged. That says nothing about the command, and the node finds it out by itself.
-      return undefined;
     }
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /**
+   * Judges a command by the present state. While the format version is 1, `apply` accepts commands that harm members of version 0.2.0, so the
+   * leader refuses them instead.
+   */
+  #refusalOf(command: KvCommand, payload: Uint8Array): RaftError | undefined {
+    if (command.type === "work" && !this.#attendance.hasRoomFor(command))
+      return rejection("RAFT_OVERLOADED", `the cluster has ${MAX_WORKERS} workers already`);
+    if (this.#format.version > 1) return undefined;
+    const obstacle = this.#obstacleTo(keysAndWritesIn(command), senderOf(payload));
+    if (obstacle === EXCESSIVE) return rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH);
+    // A worker reports this code as the failure of a job.
+    const code = command.type === "finish" ? "RAFT_INVALID_COMMAND" : "RAFT_FORBIDDEN";
+    return obstacle && rejection(code, FOREIGN_LEASE);
   }
 
   /**

@@ -108,14 +108,17 @@ export class View {
       if (found.set(key, value).size === limit) break;
     }
     if (this.failure !== undefined) throw this.failure.error;
+    const former: [string, StoredValue][] = [];
     for (const [key, value] of this.#former) {
       const isInRange = key >= (start ?? "") && (end === undefined || key < end);
-      if (value !== undefined && isInRange) found.set(key, value);
+      if (value !== undefined && isInRange && !found.has(key)) former.push([key, value]);
     }
     const order = reverse ? -1 : 1;
-    return [...found]
+    const entries = [...found, ...former]
       .toSorted(([left], [right]) => (left < right ? -order : order))
       .slice(0, limit);
+    for (const [key, value] of entries) if (!found.has(key)) take(value, key);
+    return entries;
   }
 
   async *#records(range: KeyRange): AsyncGenerator<readonly [string, VersionedValue]> {

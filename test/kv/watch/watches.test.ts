@@ -181,3 +181,16 @@ test("the event loop handles other events while many polls get a large answer", 
   expect(Math.max(...steps)).toBeLessThan(10);
   expect(answered()).toBe(200);
 });
+
+test("store rule 134: the polls for many prefixes of one large value all get the change", async () => {
+  const member = new Member();
+  const key = "k".repeat(40);
+  const polls = Array.from({ length: 40 }, (_, length) =>
+    member.poll({ text: key.slice(0, length) }),
+  );
+
+  member.put([key], "v".repeat(2 ** 20));
+  await member.clock.settle();
+
+  expect(polls.map(({ keys }) => keys)).toEqual(polls.map(() => [key]));
+});

@@ -17,6 +17,9 @@ import type { JobRecords, Worker } from "./records.ts";
 /** Time in milliseconds without a query after which a worker is away. A mistake costs two commands, and no attempt. */
 const AWAY_AFTER_MS = 500;
 
+/** Maximum number of workers that a term knows, and that a queue has. Each member keeps them in memory. */
+export const MAX_WORKERS = 100_000;
+
 /** The knowledge of this member about a worker in the present term. */
 interface Contact {
   /** The highest claim that the worker may have received. */
@@ -47,6 +50,13 @@ export class Attendance {
     if (term <= this.#term) return;
     this.#term = term;
     this.reset();
+  }
+
+  /** Returns whether the leader may append this command. A worker that exists can always change its concurrency. */
+  hasRoomFor(command: KvCommand<"work">): boolean {
+    const { queues, workers } = this.#records;
+    const count = Math.max(this.#contacts.size, queues.get(command.queue)?.workers ?? 0);
+    return count < MAX_WORKERS || workers.get(keyOfWorker(command)) !== undefined;
   }
 
   /** Must be called when a snapshot replaces the state. Only followers do this. */

@@ -1,6 +1,7 @@
 /** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
 
 import type { Table, Tables } from "../../../interfaces/tables.ts";
+import { roughSizeOf } from "../../../protocol/responses.ts";
 import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
 import { contentOf, keyOfJob } from "./records.ts";
@@ -151,7 +152,7 @@ export class DeadLetters {
     let position = after;
     let length = 0;
     for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
-      length += lengthOfJob(letter);
+      length += roughSizeOf(letter);
       if (letters.length > 0 && length > MAX_ANSWER_LENGTH) return { position, letters };
       letters.push({ ...letter, isSuperseded: this.isSuperseded(keyOfJob(queue, letter.id), key) });
       position = positionOf(key);
