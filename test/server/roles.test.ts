@@ -20,7 +20,7 @@ import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
 import { queries } from "../../src/kv/protocol/queries.ts";
 import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../src/kv/rights.ts";
-import { kvStore } from "../../src/kv/store.ts";
+import { storeOfBuild } from "../../src/kv/store.ts";
 import { decode } from "../../src/codec/msgpack.ts";
 import { RaftNode } from "../../src/node/node.ts";
 import { encodeMemberRequest, KINDS } from "../../src/protocol/requests.ts";
@@ -34,6 +34,7 @@ import { MemoryDisk } from "../../src/storage/memory.ts";
 import { LogStorage } from "../../src/storage/log/storage.ts";
 import { MemoryNetwork } from "../../src/transport/memory.ts";
 import { EXAMPLES } from "../kv/support/example-commands.ts";
+import { allPlaces, commandsWithLease } from "../kv/support/lease-places.ts";
 import { requestFrame } from "../kv/support/request-frame.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { allowedBy, ROLES } from "../support/roles.ts";
@@ -55,9 +56,11 @@ class World {
   readonly #network = new MemoryNetwork({ clock: this.clock });
   readonly #disk = new MemoryDisk();
   #node: RaftNode | undefined;
+  #formatVersion = FORMAT_VERSION;
 
-  static async start(): Promise<World> {
+  static async start(formatVersion: number = FORMAT_VERSION): Promise<World> {
     const world = new World();
+    world.#formatVersion = formatVersion;
     await world.restart();
     return world;
   }
@@ -66,7 +69,7 @@ class World {
   async restart(): Promise<void> {
     const { clock } = this;
     if (this.#node !== undefined) await clock.settle(this.#node.stop());
-    const store = kvStore({ clock, machines: [counter] });
+    const store = storeOfBuild(this.#formatVersion, { clock, machines: [counter] });
     const record = (line: string): void => void this.log.push(line);
     const starting = RaftNode.start({
       id: "n1",
@@ -284,8 +287,8 @@ describe("a command in another encoding", () => {
 });
 
 /** Starts a member on which the caller holds a lock. */
-async function holding(caller: Caller) {
-  const world = await World.start();
+async function holding(caller: Caller, formatVersion?: number) {
+  const world = await World.start(formatVersion);
   const client = world.client(caller);
   await world.clock.settle(client.lock("l").acquire());
   const locks = () => world.clock.settle(client.listLocks());
@@ -294,22 +297,87 @@ async function holding(caller: Caller) {
 }
 
 describe("the lease of an application", () => {
-  const withLease = examples.filter((each) => "lease" in each && typeof each.lease === "number");
+  test("store rule 137: the declarations have these places for a lease", () => {
+    const operations = ["put", "compare-and-set"];
+    const nested = ["transaction.then", "transaction.else", "finish.ends.done.operations"];
+    expect([...commandsWithLease(1, 1).keys()]).toEqual(
+      expect.arrayContaining([
+        ...operations.map((type) => `${type}.lease.id`),
+        ...nested.flatMap((list) => operations.map((type) => `${list}.${type}.lease.id`)),
+        "acquire.lease",
+        "finish.lease",
+        "attendance.workers.lease",
+      ]),
+    );
+  });
 
-  test.each([shop, ann])(
-    "store rule 95: an application cannot use the lease of $name in any command",
-    async (holder) => {
-      const { world, locks, id } = await holding(holder);
-      for (const command of withLease) {
-        const attack = { ...command, ...id } as KvCommand;
-        expect(await world.command(blog, attack), command.type).toBe("RAFT_FORBIDDEN");
+  describe.each([1, FORMAT_VERSION])("in format version %i", (version) => {
+    /** Starts a member on which the sender runs a job with a lease of its own. */
+    async function start(holder: Caller, sender: Caller) {
+      const { world, id } = await holding(holder, version);
+      const own = sender === ann ? { name: "http", role: "application" as const } : sender;
+      const [client, observer] = [world.client(own), world.client(ann)];
+      void client.queue("q").work(() => new Promise(() => undefined));
+      await world.clock.settle(client.queue("q").enqueue(1));
+      await world.clock.advance(100);
+      const leases = () => world.clock.settle(observer.listLeases());
+      const worker = (await leases()).find((lease) => lease.workers > 0)?.id ?? 0;
+      return { world, leases, foreign: id.lease, own: worker };
+    }
+
+    test.each([
+      ["an application", shop, blog, encodeCommand],
+      ["an application", ann, blog, encodeCommand],
+      ["an application that calls itself http", shop, blog, encodeAsApplication],
+      ["an operator that acts for the application http", shop, ann, encodeAsApplication],
+    ])(
+      "store rules 95 and 137: %s cannot use the lease of %o in any place",
+      async (_, holder, sender, encode) => {
+        for (const place of commandsWithLease(1, 1).keys()) {
+          const { world, leases, foreign, own } = await start(holder, sender);
+          const command = commandsWithLease(foreign, own).get(place) as KvCommand;
+          // The server for HTTP sends no commands of operators and members.
+          if (sender === ann && COMMAND_ROWS[command.type] !== STORE) continue;
+          const before = await leases();
+
+          const outcome = await world.command(sender, encode(command));
+
+          // The job fails instead. In format version 1, its worker reports that.
+          const ofJob = version === 1 ? "RAFT_INVALID_COMMAND" : "finished";
+          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : "RAFT_FORBIDDEN");
+          expect(await leases(), place).toEqual(before);
+        }
+      },
+    );
+
+    test("store rule 137: an application can give its own lease to a key in each place", async () => {
+      for (const place of commandsWithLease(1, 1).keys()) {
+        if (!place.endsWith(".id") || place.startsWith("effects")) continue;
+        const { world, leases, own } = await start(shop, blog);
+
+        await world.command(blog, commandsWithLease(own, own).get(place) as KvCommand);
+
+        expect(await leases(), place).toContainEqual(expect.objectContaining({ id: own, keys: 1 }));
       }
-      expect(await locks()).toMatchObject([id]);
-      expect(world.log).toContain(
-        'RAFT_FORBIDDEN: the application "blog" at 10.0.0.9 may not use the lease of another client: that needs the role operator',
-      );
-    },
-  );
+    });
+  });
+
+  test("store rule 95: the log names an application that uses the lease of another client", async () => {
+    const { world, id } = await holding(shop);
+    await world.command(blog, { type: "end-lease", lease: id.lease });
+    expect(world.log).toContain(
+      'RAFT_FORBIDDEN: the application "blog" at 10.0.0.9 may not use the lease of another client: that needs the role operator',
+    );
+  });
+
+  test("store rule 137: no command contains an operation that needs a higher role than the command", () => {
+    const inner = allPlaces()
+      .flatMap(({ path }) => path.slice(1, -1))
+      .filter((name) => name in commands);
+    expect(new Set(inner.map((type) => COMMAND_ROWS[type as CommandType]))).toEqual(
+      new Set([STORE]),
+    );
+  });
 
   test("store rule 95: keeps its owner after a restart, and each client with this name can end it", async () => {
     const { world, locks, id } = await holding(shop);
