@@ -23,7 +23,7 @@ import type { WorkerId } from "../kv/protocol/jobs.ts";
 import type { KvOperation } from "../kv/protocol/keys.ts";
 import type { AcquireCommand } from "../kv/protocol/locks.ts";
 import type { CallOutcome } from "../kv/protocol/machine-calls.ts";
-import { dataIn } from "../kv/protocol/plain-data.ts";
+import { dataIn, isDataText } from "../kv/protocol/plain-data.ts";
 import { fromStored } from "../kv/protocol/values.ts";
 import type { KvValue } from "../kv/protocol/values.ts";
 import { format, isObject } from "../util/check-options.ts";
@@ -145,6 +145,8 @@ export function ended(request: number): Error {
 /** Time in milliseconds after which a worker asks a new leader again. */
 const RETRY_MS = 20;
 
+const NOT_PLAIN = "the data of the job is not plain data: it is not JSON, or beyond its limits";
+
 export async function claimedJobs({ store, startPoll }: Context, worker: WorkerId, after: number) {
   const { timeline } = store;
   const poll = startPoll();
@@ -155,7 +157,12 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
       if (jobs === undefined) throw ended(worker.request);
       const last = jobs.at(-1);
       if (last !== undefined) {
-        const all = jobs.map((job) => ({
+        const ends = jobs.flatMap(({ claim, data }) =>
+          isDataText(data) ? [] : ({ type: "failed", claim, reason: NOT_PLAIN } as const),
+        );
+        if (ends.length > 0) await store.call({ type: "finish", ...worker, ends });
+        const valid = jobs.filter((job) => !ends.some(({ claim }) => claim === job.claim));
+        const all = valid.map((job) => ({
           ...job,
           data: dataIn(job.data),
           attemptTimeoutMs: job.timeoutMs,

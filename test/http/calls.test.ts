@@ -1,6 +1,8 @@
 /** Tests each call over HTTP against a `KvClient` of the same cluster. */
 
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { RaftClient } from "../../src/client/client.ts";
+import { encodeCommand, STORE_NAME } from "../../src/kv/protocol/commands.ts";
 import { Members, PATIENCE, seats, start } from "./support.ts";
 
 const index = expect.any(Number) as number;
@@ -246,6 +248,23 @@ test("the job of a worker whose lease has ended names the holder of the lease", 
   expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
 });
 
+test("a job whose data is not JSON fails with a reason, and the worker gets the others (store rule 120)", async () => {
+  const { members, front, client } = await start();
+  const link = members.network.clientLink("odd");
+  const options = { endpoints: ["n1:1"], link, clock: members.clock, stateMachine: STORE_NAME };
+  const odd = RaftClient.connect(options);
+  onTestFinished(() => odd.close());
+  await odd.propose(encodeCommand({ type: "enqueue", queue: "q", id: "odd", data: "{oops" }));
+  await client.queue("q").enqueue(1, { id: "good" });
+  const worker = { lease: await front.grant(), request: 1 };
+  await front.call("workers/start", { ...worker, queue: "q", concurrency: 2 });
+
+  const answer = await front.call("workers/jobs", worker);
+
+  expect(answer).toMatchObject({ jobs: [{ id: "good" }], after: 2 });
+  expect((await client.queue("q").get("odd"))?.error).toMatch(/^the data of the job is not plain/);
+});
+
 test("a job has the options of its request, and its dates are texts", async () => {
   const { front } = await start();
   const job = {
@@ -295,8 +314,12 @@ test("a caller cannot use the lease of another client, although the client of th
   const locks = await client.listLocks();
   const lease = (await front.grant()).replace(/\d+$/, String(locks[0]?.lease));
   const request = { lease, request: locks[0]?.request };
+  const put = { key: "k", value: 1, lease };
 
   for (const [name, body] of Object.entries({
+    "keys/put": put,
+    "keys/compare-and-set": { ...put, expected: { type: "absent" } },
+    transaction: { then: [], else: [{ type: "put", ...put }] },
     "leases/renew": { lease },
     "locks/acquire": { ...request, name: "other" },
     "locks/release": { ...request, name: "l" },
