@@ -8,13 +8,14 @@ import type { TestSpecification } from "vitest/node";
 /** `npm test` builds the package first. All other commands run the sources, so that they never test an old build. */
 const isBuilt = process.env["npm_lifecycle_event"] === "test";
 
-/** Patterns of the tests that only a script of their own runs, because they build another commit, install packages or need other programs. */
+/** Patterns of the tests that only a script of their own runs, because they take long, build another commit, install packages or need other programs. */
 const SEPARATE: Readonly<Record<string, readonly string[]>> = {
   acceptance: [
     "test/acceptance/embedded-service.test.ts",
     "test/acceptance/http/**",
     "test/acceptance/postgres/**",
   ],
+  "test:memory": ["test/acceptance/memory.test.ts"],
   "test:postgres": ["test/acceptance/postgres/**"],
   "test:upgrade": ["test/acceptance/upgrade.test.ts"],
   "check:setups": ["test/setups/installed.test.ts"],

@@ -3,26 +3,39 @@
  *
  *     npm run test:upgrade                        from the last release, 0.2.0
  *     COMMIT=HEAD~5 npm run test:upgrade          from another commit
+ *     BUILD=../old npm run test:upgrade           from a checkout of that commit which is built already
  *
  * The test builds the earlier commit, which takes half a minute and needs the history of the repository and the npm registry. So it is
  * not a part of `npm test`.
  */
 
 import { execFile } from "node:child_process";
-import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import { expect, onTestFinished, test } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../bench/quorate/build.ts";
 import { LocalCluster } from "../../src/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../src/errors.ts";
+import { serveHttp } from "../../src/http/index.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
+import type * as Commands from "../../src/kv/protocol/commands.ts";
+import { copyOf } from "../../src/kv/protocol/values.ts";
+import { createSecret, createToken } from "../../src/transport/secret.ts";
+import { TcpClientLink } from "../../src/transport/tcp.ts";
 import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
+import { Caller } from "../http/support.ts";
+import { LENIENT_VALUES, PLAIN_VALUES, putOf } from "../kv/support/odd-commands.ts";
+import { wrongKeys, harmfulCommands, largeValues } from "../process/attacks.ts";
+import { Clients, forEach, SmallMember, times } from "../process/small-heap.ts";
 
-const RELEASE = "c31c0c16";
-const commit = process.env["COMMIT"] ?? RELEASE;
+/** Version 0.2.0. */
+const FIRST_RELEASE = "c31c0c16";
+
+const commit = process.env["COMMIT"] ?? FIRST_RELEASE;
 
 /** Calls of each client between two steps of the upgrade. */
 const CALLS = 200;
@@ -43,6 +56,16 @@ async function build(folder: string): Promise<string> {
   await run("npm", ["run", "build"], { cwd: checkout });
   return checkout;
 }
+
+let checkout = "";
+let oldProgram = "";
+
+beforeAll(async () => {
+  const folder = await mkdtemp(join(tmpdir(), "quorate-test-"));
+  checkout = resolve(process.env["BUILD"] ?? (await build(folder)));
+  oldProgram = join(checkout, "dist/src/cli/main.js");
+  return () => rm(folder, { recursive: true });
+}, TIMEOUT_MS);
 
 /** Repeats a call until the end of the test. */
 class Repeated {
@@ -128,7 +151,7 @@ async function checkMixed(
   upgraded: string,
   old: readonly string[],
 ): Promise<void> {
-  if (commit !== RELEASE) return;
+  if (commit !== FIRST_RELEASE) return;
   await keysOf(client, old[0] ?? "");
   await expect(client.verify()).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
   await keysOf(client, upgraded);
@@ -142,9 +165,7 @@ test(
   { timeout: TIMEOUT_MS },
   async () => {
     const folder = await temporaryFolder();
-    const checkout = await build(folder);
     const options = { folder: join(folder, "data"), basePort: await freePorts() };
-    const oldProgram = join(checkout, "dist/src/cli/main.js");
     const before = new LocalCluster({ ...options, nodeArguments: TIMING, program: oldProgram });
     const after = new LocalCluster({ ...options, nodeArguments: TIMING, program: PROGRAM });
     onTestFinished(() => Promise.all([before.stop(), after.stop()]).then(() => undefined));
@@ -178,3 +199,107 @@ test(
     expect(states).toEqual(states.map(() => states[0]));
   },
 );
+
+/** Returns the statuses of two puts over HTTP: with a lease of the caller, and with that of another client. */
+async function putsOverHttp(client: KvClient): Promise<readonly number[]> {
+  const server = await serveHttp(client, { listen: "127.0.0.1:0" });
+  onTestFinished(() => server.close());
+  const front = new Caller(server.url);
+  const own = await front.grant(600_000);
+  const foreign = own.replace(/\d+$/, String((await client.grantLease()).id));
+  const put = (lease: string) => front.post("keys/put", { key: "a", value: lease, lease });
+  return [(await put(own)).status, (await put(foreign)).status];
+}
+
+describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS }, () => {
+  test("store rule 125: the verdicts on odd commands are those that the other tests expect", async () => {
+    const url = pathToFileURL(join(checkout, "dist/src/kv/protocol/commands.js"));
+    const { decodeCommand } = (await import(url.href)) as typeof Commands;
+    for (const [name, value, stored] of [...PLAIN_VALUES, ...LENIENT_VALUES]) {
+      const put = decodeCommand(putOf(value), 1) as Commands.KvCommand<"put"> | undefined;
+      expect(put && copyOf(put.value), name).toEqual(stored);
+    }
+  });
+
+  test("store rule 129: this build starts with a heap of 256 MiB on a log with which 0.2.0 crashes again and again", async () => {
+    const [member] = await SmallMember.cluster("n1");
+    const clients = new Clients(member);
+    await member.start({ program: oldProgram });
+    for (const put of largeValues()) await member.survives(clients.send(put));
+    const [append = new Uint8Array(), ...others] = harmfulCommands();
+    const appended = clients.raw.propose(append);
+    await expect(member.survives(appended)).rejects.toThrow("out of memory");
+    await member.start({ program: oldProgram });
+    await expect(member.survives(appended)).rejects.toThrow("out of memory");
+
+    await member.start();
+
+    // The leader refuses the copy that the client sends again, so the client does not learn the outcome.
+    await expect(member.survives(appended)).rejects.toMatchObject({ outcome: "unknown" });
+    for (const command of others)
+      await expect(clients.raw.propose(command)).rejects.toMatchObject({ outcome: "rejected" });
+    await clients.kv.put("k", 1);
+    expect(await member.survives(wrongKeys(clients))).toEqual([]);
+  });
+
+  test("store rule 128: a new follower with a heap of 256 MiB has the results of an old leader with a large heap", async () => {
+    const [old, member] = await SmallMember.cluster("n1", "n2");
+    const clients = new Clients(old, member);
+    await Promise.all([old.start({ program: oldProgram, heapMiB: 4096 }), member.start()]);
+    await keysOf(clients.kv, "n1");
+    for (const put of largeValues()) await clients.send(put);
+    const results = [];
+
+    for (const command of harmfulCommands())
+      results.push((await member.survives(clients.raw.propose(command))).result);
+
+    expect(results.slice(0, 2)).toMatchObject([{ status: "committed" }, { status: "aborted" }]);
+    await member.survives(keysOf(clients.kv, "n2"));
+    expect(await member.survives(wrongKeys(clients))).toEqual([]);
+  });
+
+  test("store rules 127, 128 and 137: a new leader keeps harmful commands from an old follower, and both have the same keys", async () => {
+    const [member, old] = await SmallMember.cluster("n1", "n2");
+    const clients = new Clients(member, old);
+    await Promise.all([member.start(), old.start({ program: oldProgram })]);
+    await keysOf(clients.kv, "n1");
+    for (const put of largeValues()) await old.survives(clients.send(put));
+    const statusesOfPuts = await putsOverHttp(clients.kv);
+
+    for (const command of harmfulCommands())
+      await expect(clients.raw.propose(command)).rejects.toMatchObject({ outcome: "rejected" });
+    const keys = await keysOf(clients.kv, "n1");
+
+    expect(await old.survives(keysOf(clients.kv, "n2"))).toEqual(keys);
+    expect(statusesOfPuts).toEqual([200, 403]);
+  });
+
+  test("store rule 137: a server for HTTP whose client is an operator checks leases for an old leader", async () => {
+    const [[old], secret] = [await SmallMember.cluster("n1"), createSecret()];
+    const link = new TcpClientLink({ secret: createToken(secret, "ann", "operator") });
+    const client = KvClient.connect({ endpoints: [old.address], link, timeoutMs: 60_000 });
+    onTestFinished(() => client.close());
+    await old.start({ program: oldProgram, secret });
+    await client.put("k", 1);
+
+    expect(await putsOverHttp(client)).toEqual([200, 403]);
+  });
+
+  test("store rule 132: clients of both builds get the answers to 300 calls for values of 1 MB at once", async () => {
+    const [member] = await SmallMember.cluster("n1");
+    const options = { endpoints: [member.address], timeoutMs: 60_000 };
+    await member.start();
+    for (const client of [(await clientsOf(checkout))(options), KvClient.connect(options)]) {
+      onTestFinished(() => client.close());
+      const value = "v".repeat(1e6);
+      await forEach(300, (n) => client.put(`${n}`, value), 8);
+
+      const get = async (n: number) => (await client.get(`${n}`)).value === value;
+      const replace = async (n: number) =>
+        (await client.put(`${n}`, n, { previous: true })).previous?.value === value;
+
+      for (const call of [get, replace])
+        expect(await member.survives(Promise.all(times(300, call)))).not.toContain(false);
+    }
+  });
+});

@@ -1,0 +1,54 @@
+/** Tests members in processes with a heap of 256 MiB. `npm run test:memory` has many more attacks. */
+
+import { expect, test } from "vitest";
+import { wrongKeys, harmfulCommands, largeValues, writeHarmfulLog } from "./attacks.ts";
+import { Clients, forEach, SmallMember, times } from "./small-heap.ts";
+
+const timeout = 300_000;
+
+test(
+  "store rules 125 and 129: a member applies the harmful entries that version 0.2.0 has accepted",
+  { timeout },
+  async () => {
+    const [member] = await SmallMember.cluster("n1");
+    await writeHarmfulLog(member);
+
+    await member.start();
+
+    expect(await member.survives(wrongKeys(new Clients(member)))).toEqual([]);
+  },
+);
+
+test(
+  "store rules 127, 128, 131 and 132: a member refuses harmful commands, and survives many calls for large values",
+  { timeout },
+  async () => {
+    const [member] = await SmallMember.cluster("n1");
+    const clients = new Clients(member);
+    const puts = largeValues();
+    const keyOf = (n: number): string => `large/${n % puts.length}`;
+    await member.start();
+    const attack = async (): Promise<void> => {
+      await forEach(puts.length, (n) => clients.send(puts[n] ?? { type: "tick" }), 8);
+      const refusals = await Promise.allSettled(
+        harmfulCommands().map((each) => clients.raw.propose(each)),
+      );
+      expect(refusals).toMatchObject(
+        ["TOO_LARGE", "TOO_LARGE", "INVALID_COMMAND", "INVALID_COMMAND"].map((code) => ({
+          reason: { code: `RAFT_${code}`, outcome: "rejected" },
+        })),
+      );
+
+      await clients.floodDeaf(
+        1,
+        times(1000, (n) => ({ type: "read", query: keyOf(n) })),
+      );
+      const ranges = puts.map((_, n) => clients.kv.range({ start: keyOf(n) }).then(() => n));
+      await Promise.all(ranges);
+      const deletes = puts.map((_, n) => clients.kv.delete(keyOf(n), { previous: true }));
+      for (const { previous } of await Promise.all(deletes)) expect(previous).toBeDefined();
+    };
+
+    await member.survives(attack());
+  },
+);
