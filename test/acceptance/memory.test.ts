@@ -350,6 +350,42 @@ describe("jobs", () => {
     await clients.kv.queue(queue).remove({ timeoutMs: TIMEOUT_MS });
   });
 
+  attack("jobs that write large values, and the other commands for one job", async (clients) => {
+    await clients.sendEach(300, (n) => largePut(`${n}`, "ж"), 8);
+    await clients.send({ type: "configure-queue", queue, maxRunning: 1000 });
+    await clients.sendEach(8, (pack) => {
+      return { type: "job-pack", jobs: times(256, (n) => largeJob(256 * pack + n)) };
+    });
+    const worker = { lease: await clients.grant(), request: 1 };
+    await claim(clients, worker.lease, worker.request, 1000);
+    await clients.sendEach(1000, (n) => ({
+      type: "record",
+      ...worker,
+      claim: n + 1,
+      progress: DATA,
+    }));
+    const ends = times(1000, (n): JobEnd => {
+      const operations = [{ type: "append", key: `${n}`, value: "+" } as const];
+      if (n < 300) return { type: "done", claim: n + 1, operations, result: DATA };
+      return { type: "dead", claim: n + 1, reason: "r", isFinal: true };
+    });
+    await clients.send({ type: "finish", ...worker, ends });
+    await clients.sendEach(2000, (n) => ({ type: "reschedule", queue, id: long(n), delayMs: 1 }));
+    await clients.sendEach(2000, (n) => ({
+      type: n % 2 ? "cancel-job" : "delete-job",
+      queue,
+      id: long(n),
+    }));
+    await clients.sendEach(20, () => {
+      return { type: "delete-dead-letters", queue, withProgress: true, after: 0 };
+    });
+    // These fail, and return the values.
+    await clients.sendEach(100, (n) => ({ type: "increment", key: `${n}`, by: 1 }));
+    await clients.sendEach(100, (n) => {
+      return { type: "compare-and-set", key: `${n}`, expected: { type: "absent" } };
+    });
+  });
+
   attack("topics with 100 queues", async (clients) => {
     await clients.sendEach(2000, (n) => {
       const names = { topic: long(Math.floor(n / 100)), queue: long(n) };
