@@ -212,7 +212,7 @@ async function putsOverHttp(client: KvClient): Promise<readonly number[]> {
 }
 
 describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS }, () => {
-  test("store rule 125: the verdicts on odd commands are those that the other tests expect", async () => {
+  test("store rule 110: the verdicts on odd commands are those that the other tests expect", async () => {
     const url = pathToFileURL(join(checkout, "dist/src/kv/protocol/commands.js"));
     const { decodeCommand } = (await import(url.href)) as typeof Commands;
     for (const [name, value, stored] of [...PLAIN_VALUES, ...LENIENT_VALUES]) {
@@ -221,7 +221,7 @@ describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS 
     }
   });
 
-  test("store rule 129: this build starts with a heap of 256 MiB on a log with which 0.2.0 crashes again and again", async () => {
+  test("store rule 114: this build starts with a heap of 256 MiB on a log with which 0.2.0 crashes again and again", async () => {
     const [member] = await SmallMember.cluster("n1");
     const clients = new Clients(member);
     await member.start({ program: oldProgram });
@@ -242,7 +242,7 @@ describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS 
     expect(await member.survives(wrongKeys(clients))).toEqual([]);
   });
 
-  test("store rule 128: a new follower with a heap of 256 MiB has the results of an old leader with a large heap", async () => {
+  test("store rule 113: a new follower with a heap of 256 MiB has the results of an old leader with a large heap", async () => {
     const [old, member] = await SmallMember.cluster("n1", "n2");
     const clients = new Clients(old, member);
     await Promise.all([old.start({ program: oldProgram, heapMiB: 4096 }), member.start()]);
@@ -258,7 +258,7 @@ describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS 
     expect(await member.survives(wrongKeys(clients))).toEqual([]);
   });
 
-  test("store rules 127, 128 and 137: a new leader keeps harmful commands from an old follower, and both have the same keys", async () => {
+  test("store rules 112, 113 and 122: a new leader keeps harmful commands from an old follower, and both have the same keys", async () => {
     const [member, old] = await SmallMember.cluster("n1", "n2");
     const clients = new Clients(member, old);
     await Promise.all([member.start(), old.start({ program: oldProgram })]);
@@ -274,7 +274,7 @@ describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS 
     expect(statusesOfPuts).toEqual([200, 403]);
   });
 
-  test("store rule 137: a server for HTTP whose client is an operator checks leases for an old leader", async () => {
+  test("store rule 122: a server for HTTP whose client is an operator checks leases for an old leader", async () => {
     const [[old], secret] = [await SmallMember.cluster("n1"), createSecret()];
     const link = new TcpClientLink({ secret: createToken(secret, "ann", "operator") });
     const client = KvClient.connect({ endpoints: [old.address], link, timeoutMs: 60_000 });
@@ -285,7 +285,7 @@ describe.runIf(commit === FIRST_RELEASE)("version 0.2.0", { timeout: TIMEOUT_MS 
     expect(await putsOverHttp(client)).toEqual([200, 403]);
   });
 
-  test("store rule 132: clients of both builds get the answers to 300 calls for values of 1 MB at once", async () => {
+  test("store rule 117: clients of both builds get the answers to 300 calls for values of 1 MB at once", async () => {
     const [member] = await SmallMember.cluster("n1");
     const options = { endpoints: [member.address], timeoutMs: 60_000 };
     await member.start();

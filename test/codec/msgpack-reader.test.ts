@@ -34,14 +34,14 @@ function nested(depth: number): unknown {
   return depth === 0 ? 1 : [nested(depth - 1)];
 }
 
-test("store rule 125: the reader returns each value that msgpackr has encoded", () => {
+test("store rule 110: the reader returns each value that msgpackr has encoded", () => {
   const property = fc.property(value, fc.constantFrom(STRICT, LENIENT), (given, reading) => {
     expect(comparable(readValue(encode(given), reading))).toEqual(comparable(given));
   });
   fc.assert(property, { numRuns: 300 });
 });
 
-test("store rule 125: the reader either refuses changed bytes, or returns the same as msgpackr", () => {
+test("store rule 110: the reader either refuses changed bytes, or returns the same as msgpackr", () => {
   const code = fc.oneof(fc.nat(255), fc.integer({ min: 0xc0, max: 0xdf }));
   const edit = fc.tuple(fc.nat(), fc.nat(2), fc.array(code, { maxLength: 9 }));
   const property = fc.property(value, edit, (given, [at, removed, added]) => {
@@ -60,7 +60,7 @@ test("store rule 125: the reader either refuses changed bytes, or returns the sa
   fc.assert(property, { numRuns: 2000 });
 });
 
-test("store rule 125: a lenient reader skips any further fields of a JSON value", () => {
+test("store rule 110: a lenient reader skips any further fields of a JSON value", () => {
   const others = fc.dictionary(fc.string({ maxLength: 3 }), fc.oneof(fc.jsonValue(), value));
   const property = fc.property(others, others, (before, after) => {
     const bytes = encode([{ ...before, json: "1", ...after }, "next"]);
@@ -71,7 +71,7 @@ test("store rule 125: a lenient reader skips any further fields of a JSON value"
 
 const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fill(0)];
 
-test.each([STRICT, LENIENT])("store rule 125: the limits are exact with %o", (reading) => {
+test.each([STRICT, LENIENT])("store rule 110: the limits are exact with %o", (reading) => {
   const read = (data: unknown) => () => readValue(encode(data), reading);
 
   expect(read(nested(MAX_DEPTH))).not.toThrow();

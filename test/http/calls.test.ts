@@ -248,7 +248,7 @@ test("the job of a worker whose lease has ended names the holder of the lease", 
   expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
 });
 
-test("a job whose data is not JSON fails with a reason, and the worker gets the others (store rule 120)", async () => {
+test("a job whose data is not JSON fails with a reason, and the worker gets the others (store rule 105)", async () => {
   const { members, front, client } = await start();
   const link = members.network.clientLink("odd");
   const options = { endpoints: ["n1:1"], link, clock: members.clock, stateMachine: STORE_NAME };

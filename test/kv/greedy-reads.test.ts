@@ -31,7 +31,7 @@ function startScans(count: number) {
 }
 
 describe("queries that read many records", () => {
-  test("store rule 134: eight scans run at a time, and the others follow in order", async () => {
+  test("store rule 119: eight scans run at a time, and the others follow in order", async () => {
     const { clock, started, running } = startScans(20);
     await clock.advance(1000);
     expect(started).toHaveLength(MAX_SCANS);
@@ -46,7 +46,7 @@ describe("queries that read many records", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("store rule 134: a scan that is cancelled, even after it was woken, blocks no other", async () => {
+  test("store rule 119: a scan that is cancelled, even after it was woken, blocks no other", async () => {
     const { clock, scans, running } = startScans(MAX_SCANS);
     const [cancelled, forgotten] = [scans.run(() => 1), scans.run(() => 2)];
     const last = answerOf(() => scans.run(() => 3));
@@ -70,7 +70,7 @@ function startViews() {
 }
 
 describe("the views of machine queries", () => {
-  test("store rule 135: a range counts each value that it returns, also one that has changed since", async () => {
+  test("store rule 120: a range counts each value that it returns, also one that has changed since", async () => {
     const { views, put } = startViews();
     for (const key of ["m/a", "m/b", "m/c"]) put(key, "old");
     const view = views.open("m");
@@ -85,7 +85,7 @@ describe("the views of machine queries", () => {
     expect(taken.toSorted()).toEqual(["m/a", "m/b"]);
   });
 
-  test("store rule 135: the oldest view ends if all views together keep more than 32 MiB", () => {
+  test("store rule 120: the oldest view ends if all views together keep more than 32 MiB", () => {
     const { views, put } = startViews();
     const all = ["l", "m", "n"].map((machine) => {
       for (let n = 0; n < 11; n += 1) put(`${machine}/${n}`, LARGE);
@@ -99,7 +99,7 @@ describe("the views of machine queries", () => {
   });
 });
 
-test("store rule 135: arrays and objects count as more than their text, but any single value can be read", () => {
+test("store rule 120: arrays and objects count as more than their text, but any single value can be read", () => {
   const objects = { json: `[${"{},".repeat(MIB / 3 - 2)}{}]` };
   const allowance = new Allowance("m.call");
   for (let n = 0; n < 3; n += 1) allowance.take(objects);
@@ -144,7 +144,7 @@ describe("a machine that reads much", () => {
     return { clock, machine: client.use(greedy) };
   }
 
-  test("store rule 135: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that", async () => {
+  test("store rule 120: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that", async () => {
     const { clock, machine } = await start();
     const tooLarge = { code: "RAFT_TOO_LARGE" };
 
@@ -155,7 +155,7 @@ describe("a machine that reads much", () => {
     await expect(clock.settle(machine.scan())).rejects.toMatchObject(tooLarge);
   });
 
-  test("store rule 135: queries that run at the same time share 16 MiB, and all get their answers", async () => {
+  test("store rule 120: queries that run at the same time share 16 MiB, and all get their answers", async () => {
     const { clock, machine } = await start();
     let open: (() => void) | undefined;
     gate = new Promise((resolve) => (open = resolve));

@@ -62,19 +62,19 @@ describe.each<readonly [string, KvCommand]>([
     { type: "effects", reads: [], operations: [...deletes, last], outcome },
   ],
 ])("a command whose last key is in %s", (_, command) => {
-  test("store rule 128: the command can touch 16 MiB", async () => {
+  test("store rule 113: the command can touch 16 MiB", async () => {
     const { store } = await storeWith(2, 0);
     await store.apply(command);
     expect(store.get("large/0")).toBeUndefined();
   });
 
-  test("store rule 128: the command has no effect if it touches one character more", async () => {
+  test("store rule 113: the command has no effect if it touches one character more", async () => {
     const { store } = await storeWith(2, 1);
     expect(await store.apply(command)).toEqual({ status: "excessive" });
     expect(store.get("large/0")).toBeDefined();
   });
 
-  test("store rule 128: in format version 1, the leader refuses one character more, but the entry takes effect", async () => {
+  test("store rule 113: in format version 1, the leader refuses one character more, but the entry takes effect", async () => {
     const [within, above] = [await storeWith(1, 0), await storeWith(1, 1)];
     const payload = encodeCommand(command);
 
@@ -85,7 +85,7 @@ describe.each<readonly [string, KvCommand]>([
   });
 });
 
-test("store rule 128: the reads of a machine count, and a key that is named twice counts once", async () => {
+test("store rule 113: the reads of a machine count, and a key that is named twice counts once", async () => {
   const { store } = await storeWith(2, 1);
   const reads = [{ key: "last", value: "v" }];
   const effects = { type: "effects", reads, operations: deletes, outcome } as const;
@@ -101,7 +101,7 @@ test.each([
   [2, 0, "ok"],
   [2, 1, TOUCHES_TOO_MUCH],
 ])(
-  "store rule 128: in format version %i, a job whose writes touch 16 MiB and %i characters ends with: %s",
+  "store rule 113: in format version %i, a job whose writes touch 16 MiB and %i characters ends with: %s",
   async (version, length, status) => {
     const queues = await storeWith(version, length);
     const worker = await queues.worker();
@@ -117,7 +117,7 @@ test.each([
   },
 );
 
-test("store rule 128: a client gets RAFT_TOO_LARGE for a transaction that touches too much", async () => {
+test("store rule 113: a client gets RAFT_TOO_LARGE for a transaction that touches too much", async () => {
   const world = await World.start();
   const client = world.client("n1");
   const { clock } = world.cluster;
@@ -231,7 +231,7 @@ describe("a member whose memory is always full", () => {
     ]),
   ];
 
-  test("store rule 129: the member has the same results and the same state as one that never pauses, also after crashes", async () => {
+  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes", async () => {
     const commands = fc.array(command, { maxLength: 60, size: "max" });
     const restarts = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 3 });
     const memory = fc.constantFrom(1, 500);
@@ -302,7 +302,7 @@ describe("a command that changes very many records", () => {
     ["a worker is lost", [...running, tick], endLease],
     ["a queue is emptied", times(1000, job), { type: "empty-queue", queue: "q", withBegun: true }],
   ])(
-    "store rule 129: a member keeps few changes in memory while %s",
+    "store rule 114: a member keeps few changes in memory while %s",
     async (_, before, command) => {
       const day = { ...grant, ttlMs: 86_400_000 };
       const all = [day, day, ...before, command];
@@ -328,7 +328,7 @@ describe("a command that changes very many records", () => {
   );
 });
 
-test("store rule 131: a batch ends as soon as its results are large, and the next one continues with the same sessions", async () => {
+test("store rule 116: a batch ends as soon as its results are large, and the next one continues with the same sessions", async () => {
   const session = { sessionKey: 1n, sessionId: 1, lowestOutstanding: 1 };
   const commands = [{ type: "put", key: "last", value: LARGE } as const, last, last, last];
   const entries = [
@@ -348,7 +348,7 @@ test("store rule 131: a batch ends as soon as its results are large, and the nex
   expect((await bytesOf(parts)) === (await bytesOf(whole))).toBe(true);
 });
 
-test("store rule 134: all texts of dead letters count for the size of an answer", async () => {
+test("store rule 119: all texts of dead letters count for the size of an answer", async () => {
   const queues = new QueueStore();
   const worker = await queues.worker({ concurrency: 1 });
   const text = "t".repeat(1000);
@@ -368,7 +368,7 @@ const work = (n: number, queue = "q") => {
   return { type: "work", ...worker, queue, concurrency: 0 } as const;
 };
 
-test("store rule 139: the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
+test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
   const queues = new QueueStore();
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));

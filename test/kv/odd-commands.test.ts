@@ -46,24 +46,24 @@ function withLittleStack<Value>(call: () => Value): readonly Value[] {
 }
 
 test.each(PLAIN_VALUES)(
-  "store rule 125: a put of %s has the verdict of 0.2.0 in both format versions",
+  "store rule 110: a put of %s has the verdict of 0.2.0 in both format versions",
   (_, value, stored) => {
     expect([valueIn(putOf(value), 1), valueIn(putOf(value), 2)]).toEqual([stored, stored]);
   },
 );
 
 describe.each(LENIENT_VALUES)("a put with %s", (_, value, stored) => {
-  test("store rule 125: the put is valid in format version 1, as in 0.2.0, and invalid in version 2", () => {
+  test("store rule 110: the put is valid in format version 1, as in 0.2.0, and invalid in version 2", () => {
     expect([valueIn(putOf(value), 1), valueIn(putOf(value), 2)]).toEqual([stored, undefined]);
   });
 
-  test("store rule 127: the leader refuses the put", () => {
+  test("store rule 112: the leader refuses the put", () => {
     expect(() => check(putOf(value))).toThrow(REFUSED);
   });
 });
 
 test.each([2000, 20_000, 1_000_000])(
-  "store rule 125: a field with %i nested lists is skipped in format version 1, because some member may have acknowledged the put",
+  "store rule 110: a field with %i nested lists is skipped in format version 1, because some member may have acknowledged the put",
   (depth) => {
     const payload = putOf(withField(nestedArrays(depth)));
     expect([valueIn(payload, 1), valueIn(payload, 2)]).toEqual([{ json: "1" }, undefined]);
@@ -76,7 +76,7 @@ test.each([
   ["a transaction", encodeCommand({ type: "transaction", when: [], then: [put], else: [] }), 2],
   ["a put with a deep field", putOf(withField(nestedArrays(500))), 1],
   ["a put with an extension", putOf(withField(`d47300 ${nestedArrays(50)}`)), 1],
-])("store rule 126: a full stack never makes %s invalid", (_, payload, version) => {
+])("store rule 111: a full stack never makes %s invalid", (_, payload, version) => {
   const expected = decodeCommand(payload, version);
 
   const results = withLittleStack(() => decodeCommand(payload, version));
@@ -88,28 +88,28 @@ test.each([
 describe("the result of a user's state machine", () => {
   const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
 
-  test("store rule 126: a result can have 500 levels, but not 501 or a cycle", () => {
+  test("store rule 111: a result can have 500 levels, but not 501 or a cycle", () => {
     const cycle: unknown[] = [];
     cycle.push(cycle);
     expect(decodeResult(encodeResult(nested(500)))).toEqual({ value: nested(500) });
     expect([nested(501), cycle].map(encodeResult)).toEqual(Array(2).fill("it is not plain data"));
   });
 
-  test("store rule 126: a full stack never becomes a result", () => {
+  test("store rule 111: a full stack never becomes a result", () => {
     const value = nested(20);
     const results = withLittleStack(() => encodeResult(value));
     expect(results).toEqual(results.map(() => encodeResult(value)));
   });
 });
 
-test("store rule 127: the leader accepts each command of a client, and one that it does not know yet", () => {
+test("store rule 112: the leader accepts each command of a client, and one that it does not know yet", () => {
   const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES).flat();
   for (const [command] of examples) expect(() => check(encodeCommand(command))).not.toThrow();
   expect(() => check(Uint8Array.of(0, 0x91, 0xa1, 0x78))).not.toThrow();
 });
 
 test.each(ODD_TEXTS)(
-  "store rule 127: the leader refuses a value that %s in each place",
+  "store rule 112: the leader refuses a value that %s in each place",
   (_, json) => {
     const odd = { ...put, value: { json } };
     const expected = { type: "value", value: { json } } as const;

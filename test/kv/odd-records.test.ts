@@ -10,7 +10,7 @@ import { entryOf, nested, ODD_TEXTS } from "./support/odd-texts.ts";
 import { WorkerWorld } from "./support/workers.ts";
 import { loggerFor } from "./two-phase/shop.ts";
 
-describe.each(ODD_TEXTS)("store rule 120: a stored text that %s", (_, json) => {
+describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
   test("the checks for new texts refuse it", () => {
     expect(isDataText(json)).toBe(false);
     expect(() => valueFromJson(json)).toThrow(SyntaxError);
@@ -65,7 +65,7 @@ describe.each(ODD_TEXTS)("store rule 120: a stored text that %s", (_, json) => {
   });
 });
 
-test("store rule 120: a text with 100 levels is data, also with bytes in the last one", () => {
+test("store rule 105: a text with 100 levels is data, also with bytes in the last one", () => {
   for (const text of [nested(100), nested(100, '{"$bytes":"AA=="}'), nested(99, '{"a":1e+308}')]) {
     expect(isDataText(text)).toBe(true);
     expect(valueToJson(dataIn(text))).toBe(text);
@@ -81,7 +81,7 @@ test("an error of the process is no verdict on a text", () => {
   expect(() => isDataText("[]")).toThrow(RangeError);
 });
 
-test("store rule 121: a job that is due after the last possible date has a valid date", async () => {
+test("store rule 106: a job that is due after the last possible date has a valid date", async () => {
   const { clock, cluster, client } = setUp();
   const at = Number.MAX_SAFE_INTEGER;
   await outcome(clock, client.delete("none"));
@@ -93,7 +93,7 @@ test("store rule 121: a job that is due after the last possible date has a valid
   await client.close();
 });
 
-test("store rule 121: a service leaves out instances whose value is not a load", async () => {
+test("store rule 106: a service leaves out instances whose value is not a load", async () => {
   const { clock, client } = setUp();
   const values = [3, { valueOf: 1, toString: 1 }, "high", -1, null];
   for (const [at, value] of values.entries())
@@ -105,7 +105,7 @@ test("store rule 121: a service leaves out instances whose value is not a load",
   await client.close();
 });
 
-test("store rule 121: a long cron expression that never occurs is refused with few computations of dates", () => {
+test("store rule 106: a long cron expression that never occurs is refused with few computations of dates", () => {
   const dates = vi.spyOn(Date, "UTC");
   onTestFinished(() => dates.mockRestore());
 
@@ -114,7 +114,7 @@ test("store rule 121: a long cron expression that never occurs is refused with f
   expect(dates.mock.calls.length).toBeLessThan(100);
 });
 
-test("store rule 122: if changes cannot be decoded, a watch fails, and a cache warns once and recovers", async () => {
+test("store rule 107: if changes cannot be decoded, a watch fails, and a cache warns once and recovers", async () => {
   const { clock, cluster } = setUp();
   const warnings: string[] = [];
   const logger = loggerFor(warnings);

@@ -7,7 +7,7 @@ import { Clients, forEach, SmallMember, times } from "./small-heap.ts";
 const timeout = 300_000;
 
 test(
-  "store rules 125 and 129: a member applies the harmful entries that version 0.2.0 has accepted",
+  "store rules 110 and 114: a member applies the harmful entries that version 0.2.0 has accepted",
   { timeout },
   async () => {
     const [member] = await SmallMember.cluster("n1");
@@ -20,7 +20,7 @@ test(
 );
 
 test(
-  "store rules 127, 128, 131 and 132: a member refuses harmful commands, and survives many calls for large values",
+  "store rules 112, 113, 116 and 117: a member refuses harmful commands, and survives many calls for large values",
   { timeout },
   async () => {
     const [member] = await SmallMember.cluster("n1");

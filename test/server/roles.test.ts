@@ -297,7 +297,7 @@ async function holding(caller: Caller, formatVersion?: number) {
 }
 
 describe("the lease of an application", () => {
-  test("store rule 137: the declarations have these places for a lease", () => {
+  test("store rule 122: the declarations have these places for a lease", () => {
     const operations = ["put", "compare-and-set"];
     const nested = ["transaction.then", "transaction.else", "finish.ends.done.operations"];
     expect([...commandsWithLease(1, 1).keys()]).toEqual(
@@ -331,7 +331,7 @@ describe("the lease of an application", () => {
       ["an application that calls itself http", shop, blog, encodeAsApplication],
       ["an operator that acts for the application http", shop, ann, encodeAsApplication],
     ])(
-      "store rules 95 and 137: %s cannot use the lease of %o in any place",
+      "store rules 95 and 122: %s cannot use the lease of %o in any place",
       async (_, holder, sender, encode) => {
         for (const place of commandsWithLease(1, 1).keys()) {
           const { world, leases, foreign, own } = await start(holder, sender);
@@ -350,7 +350,7 @@ describe("the lease of an application", () => {
       },
     );
 
-    test("store rule 137: an application can give its own lease to a key in each place", async () => {
+    test("store rule 122: an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
         if (!place.endsWith(".id") || place.startsWith("effects")) continue;
         const { world, leases, own } = await start(shop, blog);
@@ -370,7 +370,7 @@ describe("the lease of an application", () => {
     );
   });
 
-  test("store rule 137: no command contains an operation that needs a higher role than the command", () => {
+  test("store rule 122: no command contains an operation that needs a higher role than the command", () => {
     const inner = allPlaces()
       .flatMap(({ path }) => path.slice(1, -1))
       .filter((name) => name in commands);

@@ -443,7 +443,7 @@ describe("the responses that clients have not read", () => {
   const REFUSED = "RAFT_OVERLOADED rejected";
   const large = new Uint8Array(MIB);
 
-  test("store rule 132: one connection gets half of the room for answers, and all of them share 64 MiB", async () => {
+  test("store rule 117: one connection gets half of the room for answers, and all of them share 64 MiB", async () => {
     const world = new World();
 
     const connections = [
@@ -464,7 +464,7 @@ describe("the responses that clients have not read", () => {
     expect(readAll(await ask(world, 1, large))).toEqual(["done"]);
   });
 
-  test("store rule 132: a member computes no answers for a connection that has no room, until its client reads", async () => {
+  test("store rule 117: a member computes no answers for a connection that has no room, until its client reads", async () => {
     const world = new World();
     world.connection.isSlow = true;
     world.receive(
@@ -480,7 +480,7 @@ describe("the responses that clients have not read", () => {
     expect(handler?.refusal?.()).toBeUndefined();
   });
 
-  test("store rule 132: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome", async () => {
+  test("store rule 117: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome", async () => {
     const world = new World();
     world.connection.isSlow = true;
     world.receive(...Array.from({ length: 321 }, (_, id) => propose(id)));
@@ -492,13 +492,13 @@ describe("the responses that clients have not read", () => {
     expect([numberOf(outcomes, "done"), outcomes.at(-1)]).toEqual([320, "RAFT_OVERLOADED unknown"]);
   });
 
-  test("store rule 132: texts count by their bytes as soon as they are encoded", async () => {
+  test("store rule 117: texts count by their bytes as soon as they are encoded", async () => {
     const world = new World();
     const connection = await ask(world, 32, "語".repeat(MIB) as never);
     expect(numberOf(readAll(connection), "done")).toBe(11);
   });
 
-  test("store rule 132: without room, any response closes the connections that have read nothing for 10 seconds", async () => {
+  test("store rule 117: without room, any response closes the connections that have read nothing for 10 seconds", async () => {
     const world = new World();
     const [slow, deaf] = [await ask(world, 32, large), await ask(world, 31, large)];
     await world.clock.advance(9_999);
@@ -522,7 +522,7 @@ function send(connection: FakeConnection, from: number, to: number, request: obj
 describe("the queries that a member has not answered", () => {
   const LARGE = "q".repeat(4096 + 256 - 3);
 
-  test("store rule 133: large queries share 8 MiB, but each client can send small ones and one large one", async () => {
+  test("store rule 118: large queries share 8 MiB, but each client can send small ones and one large one", async () => {
     const world = new World();
     for (let client = 0; client < 2; client += 1)
       send(world.connect(), 0, 1024, { type: "read", query: LARGE });
@@ -534,7 +534,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
   });
 
-  test("store rule 133: large queries that wait get half of the room, so their client can still ask", async () => {
+  test("store rule 118: large queries that wait get half of the room, so their client can still ask", async () => {
     const world = new World();
     for (let id = 0; id < 1025; id += 1) {
       send(world.connection, id, id + 1, { type: "read", query: LARGE });
@@ -548,7 +548,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1024, type: "failed" }]);
   });
 
-  test("store rule 133: only about a thousand requests can wait for the members", async () => {
+  test("store rule 118: only about a thousand requests can wait for the members", async () => {
     const world = new World();
     world.host.ready = ({ signal }) =>
       signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);

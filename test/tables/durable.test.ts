@@ -466,7 +466,7 @@ test("an empty value of a TextEncoder does not count as damaged", async () => {
 });
 
 test.each(["ж", "語", "😀"])(
-  "store rule 138: a key with many %s is found on the disk, whichever keys were read before",
+  "store rule 123: a key with many %s is found on the disk, whichever keys were read before",
   async (character) => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-"));
     folders.push(folder);
@@ -489,7 +489,7 @@ test.each(["ж", "語", "😀"])(
 );
 
 test.each([false, true])(
-  "store rule 138: a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
+  "store rule 123: a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
   async (looksUp) => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-"));
     folders.push(folder);

@@ -114,7 +114,7 @@ async function run(disk: TestDisk, all: readonly Step[], flushed: Model[], onFlu
   await Promise.all([flushing, finishReading?.()]);
 }
 
-test("store rule 130: tables show their staged changes to all reads, also while a flush moves them", async () => {
+test("store rule 115: tables show their staged changes to all reads, also while a flush moves them", async () => {
   await fc.assert(
     fc.asyncProperty(steps, async (all) => {
       await expect(run(new TestDisk(), all, [new Map()])).resolves.toBeUndefined();
@@ -136,7 +136,7 @@ function crashAt(disk: TestDisk, nth: number, kept: number, act: () => Promise<u
   }).finally(() => (disk.onStep = () => undefined));
 }
 
-test("store rule 130: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened", async () => {
+test("store rule 115: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened", async () => {
   const kept = fc.constantFrom(0, 0.5, 1);
   const property = fc.asyncProperty(steps, kept, fc.nat(9), async (all, share, again) => {
     for (let [nth, hasCrashed] = [1, true]; hasCrashed; nth += 1) {
@@ -161,7 +161,7 @@ test("store rule 130: after a crash at any batch, the tables have the whole stat
   await fc.assert(property, { numRuns: 12 });
 });
 
-test("store rule 130: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
+test("store rule 115: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
   const tables = durableTables(new TestDisk().store(), systemClock, 1000);
   const table = tables.table("sized", { ...numberCodec, sizeOf: (size) => size });
   await tables.durable?.open("log");
@@ -177,7 +177,7 @@ test("store rule 130: tables are full when their changes exceed one and a half t
   expect(tables.durable?.unflushedBytes?.(0)).toBe(0);
 });
 
-test("store rule 130: a table remembers only a limited number of missing keys that never get a record", async () => {
+test("store rule 115: a table remembers only a limited number of missing keys that never get a record", async () => {
   const disk = new TestDisk();
   const { all, tables } = Member.on(disk);
   await all.durable?.open("log");

@@ -380,7 +380,7 @@ test("invalid steps are refused", () => {
 });
 
 test.each(["{oops", "null", "[null]", '[{"name":"a","hasEnded":true,"problem":{"toString":1}}]'])(
-  "store rule 121: a job whose progress %s is not that of a saga becomes a dead letter",
+  "store rule 106: a job whose progress %s is not that of a saga becomes a dead letter",
   async (progress) => {
     const { clock, events } = await start();
     const handler = saga([step("a"), step("b")]);

@@ -182,7 +182,7 @@ test("the event loop handles other events while many polls get a large answer", 
   expect(answered()).toBe(200);
 });
 
-test("store rule 134: the polls for many prefixes of one large value all get the change", async () => {
+test("store rule 119: the polls for many prefixes of one large value all get the change", async () => {
   const member = new Member();
   const key = "k".repeat(40);
   const polls = Array.from({ length: 40 }, (_, length) =>
