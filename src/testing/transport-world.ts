@@ -80,6 +80,7 @@ export class Node {
       clusterUid: `uid of ${name}`,
       address,
       formatVersion: 7,
+      revision: 5,
       stateMachine: "counter",
     };
   }

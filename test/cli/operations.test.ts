@@ -120,6 +120,7 @@ describe("the documented commands for machines", () => {
       await execute(untilReady.replace("0.1:", "0.7:"));
       expect(await execute(list)).toContain(`127.0.0.1:${basePort + 7} `);
 
+      expect(await execute(documented("check the data"))).toContain("were equal");
       await execute(documented("back up"));
       await Promise.all(["n1", "n2", "n4"].map(stop));
       expect(await execute(documented("go on after a majority is lost"))).toContain("Next steps:");

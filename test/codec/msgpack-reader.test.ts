@@ -80,9 +80,11 @@ test.each([STRICT, LENIENT])("store rule 110: the limits are exact with %o", (re
   expect(read(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
 });
 
-test("bytes are harmless for msgpackr up to a number of values, and with one bundle of strings", () => {
+test("bytes are harmless for msgpackr up to a number of levels and values, and with one bundle of strings", () => {
   const bundle = [0xd6, 0x62, 0, 0, 0, 0];
-  expect([5, 4].map((max) => isHarmless(encode([1, ["a"], null]), max))).toEqual([true, false]);
+  expect([2, 1].map((max) => isHarmless(encode([1, ["a"], null]), max))).toEqual([true, false]);
+  const nulls = (count: number) => new Uint8Array(count).fill(0xc0);
+  expect([0, 1].map((more) => isHarmless(nulls(MAX_VALUES + more), 0))).toEqual([true, false]);
   expect(isHarmless(Uint8Array.from(bundle), Infinity)).toBe(true);
   expect(isHarmless(Uint8Array.from([...bundle, ...bundle]), Infinity)).toBe(false);
 });
