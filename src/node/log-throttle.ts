@@ -2,6 +2,7 @@
 
 import type { Clock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
+import { visible } from "../util/visible.ts";
 
 /** The same line is logged at most this many times within `PERIOD_MS`. */
 const MAX_REPETITIONS = 3;
@@ -40,7 +41,7 @@ export function throttled(logger: Logger, clock: Pick<Clock, "now">): Logger {
   };
 }
 
-/** Indents further lines, and removes other control characters. Messages quote clients, which could otherwise forge a line of the log. */
+/** Indents further lines, and removes or escapes other control characters. Messages quote clients, which could otherwise forge a line of the log. */
 function indented(message: string): string {
-  return message.replaceAll(/[^\P{Cc}\n]/gu, " ").replaceAll(/\n(?! )/g, "\n  ");
+  return visible(message.replaceAll(/[^\P{Cc}\n]/gu, " "), "\n").replaceAll(/\n(?! )/g, "\n  ");
 }

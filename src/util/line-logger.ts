@@ -14,3 +14,12 @@ export function lineLogger(id: string, write: (line: string) => void): Logger {
     error: (message) => log("error", message),
   };
 }
+
+/** Returns a logger that escapes control characters, because messages can quote what other applications have stored. */
+export function escaping(logger: Logger): Logger {
+  return {
+    info: (message) => logger.info(visible(message)),
+    warn: (message) => logger.warn(visible(message)),
+    error: (message) => logger.error(visible(message)),
+  };
+}

@@ -25,7 +25,7 @@ test("a text from a client cannot begin a line of the log", () => {
   const log = (line: string): void => void lines.push(line);
   const logger = throttled({ info: log, warn: log, error: log }, { now: () => 0 });
 
-  logger.warn("refuses x\nforged\rforged\n    at reserve");
+  logger.warn("refuses x\nforged\r\u202eforged\n    at reserve");
 
-  expect(lines).toEqual(["refuses x\n  forged forged\n    at reserve"]);
+  expect(lines).toEqual(["refuses x\n  forged \\u202eforged\n    at reserve"]);
 });

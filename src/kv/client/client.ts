@@ -10,6 +10,7 @@ import type { Verification } from "../../interfaces/verification.ts";
 import type { RemoteStatus } from "../../protocol/status.ts";
 import { hasMethods, throwIfInvalid } from "../../util/check-options.ts";
 import type { Rules } from "../../util/check-options.ts";
+import { escaping } from "../../util/line-logger.ts";
 import { orReject } from "../../util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { Subscription } from "../protocol/jobs.ts";
@@ -145,7 +146,7 @@ export class KvClient implements AsyncDisposable {
   static connect(options: string | readonly string[] | KvClientOptions): KvClient {
     const calls = new Calls(options, clientRules, STORE_NAME);
     const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<KvClientOptions>;
-    const settings = { ...calls.settings, leaseTtlMs, logger };
+    const settings = { ...calls.settings, leaseTtlMs, logger: escaping(logger) };
     return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
   }
 

@@ -242,3 +242,20 @@ test.each([
   expect(await shop.state()).toEqual({ ...EVERYWHERE, records: 1 });
   expect(shop.warnings).toEqual([]);
 });
+
+test("store rule 109: the log of a client escapes the control characters in a record of another one", async () => {
+  const shop = await Shop.start();
+  const { client } = shop.process();
+  const id = await leaveDecided(shop, ["b"]);
+  const [record] = (await shop.clock.settle(client.range({ limit: 1 }))).entries;
+  const odd = { id: `${id.slice(0, 36)}\u001b[2J\n`, pending: ["\u009b"] };
+  await shop.clock.settle(
+    client.put(`_two-phase/${odd.id}`, { ...(record?.value as object), ...odd }),
+  );
+
+  await shop.recover(1000);
+
+  expect(shop.warnings).toEqual([
+    expect.stringContaining(String.raw`\u001b[2J\n, because this process has no source "\u009b"`),
+  ]);
+});
