@@ -1,10 +1,15 @@
 /** Tests that a record which no client would write does not stop the readers of other records. */
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { defineMachine, table } from "../../src/index.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
 import { valueFromJson, valueToJson } from "../../src/kv/index.ts";
+import { KvMachine } from "../../src/kv/machine/machine.ts";
+import { encodeCommand } from "../../src/kv/protocol/commands.ts";
+import type { KvCommand } from "../../src/kv/protocol/commands.ts";
 import { Cron } from "../../src/kv/protocol/cron.ts";
 import { dataIn, isDataText } from "../../src/kv/protocol/plain-data.ts";
+import { Run } from "../../src/kv/runner/run.ts";
 import { failure, outcome, setUp } from "./support/client.ts";
 import { entryOf, nested, ODD_TEXTS } from "./support/odd-texts.ts";
 import { WorkerWorld } from "./support/workers.ts";
@@ -37,6 +42,24 @@ describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
     };
     await outcome(clock, run());
     await client.close();
+  });
+
+  test("the leader accepts the command of a machine that has read it", async () => {
+    const machine = defineMachine("m", {
+      tables: { values: table<string>() },
+      commands: { read: ({ values }) => values.get("odd") },
+    });
+    const call = { type: "call", machine: "m", name: "read", arguments: [], id: "i" } as const;
+    const run = new Run(call, { get: () => ({ json }), checkTime: () => undefined });
+    const store = new KvMachine();
+    const apply = (index: number, command: KvCommand) =>
+      store.apply([{ index, term: 1, time: 0, payload: encodeCommand(command) }]);
+    await apply(1, { type: "put", key: "m/values/odd", value: { json } });
+
+    run.execute(machine);
+
+    expect(() => store.checkCommand(encodeCommand(run.effects))).not.toThrow();
+    expect(await apply(2, run.effects)).toMatchObject([{ outcome: { value: json } }]);
   });
 
   test("a job with this data is listed, and can be deleted", async () => {

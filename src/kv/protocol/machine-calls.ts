@@ -8,6 +8,7 @@ import { anyText, arrayOf, fields, ruleOf, variants } from "../../codec/rules.ts
 import type { Accepted } from "../../codec/rules.ts";
 import { must, optional } from "../../util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
+import { isDataText } from "./plain-data.ts";
 import { adviceForAll, excessOf, MAX_TRANSACTION_ITEMS, operationList } from "./transactions.ts";
 import { isStoredText, keyFrom, lengthOf, sameValue, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -81,7 +82,9 @@ export interface CallAnswer {
 /** Describes the value that a command has read. */
 export function readOf(key: string, found: StoredValue | undefined): Read {
   const isLong = found !== undefined && lengthOf(found) > MAX_REPEATED_LENGTH;
-  return isLong ? { key, digest: digestOf(found) } : { key, value: found };
+  // The leader refuses a command with a text that is not JSON, and version 0.2.0 may have stored one.
+  const hasDigest = isLong || (isStoredText(found) && !isDataText(found.json));
+  return hasDigest ? { key, digest: digestOf(found) } : { key, value: found };
 }
 
 /** Returns whether a key still has the value that a command has read. */
