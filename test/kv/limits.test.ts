@@ -328,6 +328,29 @@ describe("a command that changes very many records", () => {
   );
 });
 
+test("store rule 114: a member keeps few workers in memory while workers with many jobs go away", async () => {
+  const queue = "q".repeat(1000);
+  const workers = times(10, (n) => ({ lease: 1, request: n + 1 }));
+  const before: readonly KvCommand[] = [
+    { ...grant, ttlMs: 86_400_000 },
+    { type: "configure-queue", queue, maxRunning: 5000 },
+    ...workers.map((worker) => ({ type: "work", ...worker, queue, concurrency: 500 }) as const),
+    ...times(5000, (n) => ({ ...job(n), queue, id: `${n}`.padEnd(1000) })),
+  ];
+  const away = workers.map((worker) => ({ ...worker, awayAfter: 500 }));
+  const entries = entriesOf([...before, { type: "attendance", workers: away }], 4);
+  const former = new KvMachine();
+  await former.apply(entries.slice(0, -1));
+  const { tables, changed } = smallTables(2000);
+  const machine = new KvMachine(tables);
+  await machine.durable?.open("log");
+  await machine.restore(former.snapshot());
+
+  await machine.apply(entries.slice(-1));
+
+  expect(changed.peak).toBeLessThan(workers.length);
+});
+
 test("store rule 116: a batch ends as soon as its results are large, and the next one continues with the same sessions", async () => {
   const session = { sessionKey: 1n, sessionId: 1, lowestOutstanding: 1 };
   const commands = [{ type: "put", key: "last", value: LARGE } as const, last, last, last];

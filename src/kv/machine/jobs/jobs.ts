@@ -225,6 +225,7 @@ export class Jobs {
     for (const { awayAfter, ...id } of workers) {
       const jobs = this.#workers.attend(id, awayAfter, this.#touched);
       yield* this.#each(jobs, (released) => this.#return(released, moment));
+      yield this.#tables.makeRoom();
     }
     return OK;
   }
