@@ -1,11 +1,11 @@
 /** Tests the limits on the memory of queries that read much, and of the commands and queries of machines. */
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../src/index.ts";
 import { Wait } from "../../src/interfaces/waiting.ts";
 import { versionedValueCodec } from "../../src/kv/machine/record-codecs.ts";
 import { MAX_SCANS, Scans } from "../../src/kv/machine/scans.ts";
-import { Views } from "../../src/kv/machine/views.ts";
+import { View, Views } from "../../src/kv/machine/views.ts";
 import { Allowance } from "../../src/kv/runner/allowance.ts";
 import { memoryTables } from "../../src/tables/memory.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -167,4 +167,27 @@ describe("a machine that reads much", () => {
     expect(await clock.settle(answers)).toEqual(Array(20).fill(5 * MIB));
     expect(reading.peak).toBe(15 * MIB);
   });
+});
+
+test("store rule 119: a machine can still read ranges after the process was paused within eight of them", async () => {
+  const counter = defineMachine("counter", {
+    tables: { values: table<string>() },
+    commands: {},
+    queries: { count: async ({ values }) => (await values.range()).length },
+  });
+  const world = await World.start({}, () => ({ machines: [counter], commandTimeoutMs: 50 }));
+  onTestFinished(async () => void (await world.stop()));
+  const [machine, { clock }] = [world.client("n1").use(counter), world.cluster];
+  const range = vi.spyOn(View.prototype, "range");
+  onTestFinished(() => range.mockRestore());
+
+  for (let n = 0; n < MAX_SCANS; n += 1) {
+    range.mockImplementationOnce(() => {
+      for (const end = performance.now() + 150; performance.now() < end;);
+      return Promise.resolve([]);
+    });
+    expect(await clock.settle(machine.count())).toBe(0);
+  }
+
+  expect(await clock.settle(machine.count())).toBe(0);
 });

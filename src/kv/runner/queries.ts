@@ -190,6 +190,8 @@ export class QueryRunner {
 
   /** Calls `scan` when few others are running. */
   async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
+    // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
+    await Promise.resolve();
     if (this.#scans < MAX_SCANS) this.#scans += 1;
     else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
     try {
