@@ -1,5 +1,6 @@
 /** Tests that a record which no client would write does not stop the readers of other records. */
 
+import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../src/index.ts";
 import { KvClient } from "../../src/kv/client/client.ts";
@@ -101,7 +102,31 @@ test("an error of the process is no verdict on a text", () => {
   });
   onTestFinished(() => parse.mockRestore());
 
-  expect(() => isDataText("[]")).toThrow(RangeError);
+  expect(() => dataIn("[]")).toThrow(RangeError);
+});
+
+test("store rule 112: the leader checks a text without parsing it, which could take longer than an election timeout", () => {
+  const parse = vi.spyOn(JSON, "parse");
+  onTestFinished(() => parse.mockRestore());
+
+  expect(isDataText(`[${"{},".repeat(100_000)}"${"\\n".repeat(500_000)}"]`)).toBe(true);
+
+  expect(parse.mock.calls.length).toBe(0);
+});
+
+test("store rule 112: the leader accepts a text if and only if clients can parse it", () => {
+  const part = fc.constantFrom(
+    "",
+    "1e999",
+    "9".repeat(309),
+    ...'[]{},:"\\u-+.e01 \t\n\f'.split(""),
+  );
+  const property = fc.property(fc.json(), fc.nat(), fc.nat(1), part, (json, n, cut, added) => {
+    const at = n % (json.length + 1);
+    const text = json.slice(0, at) + added + json.slice(at + cut);
+    expect([isDataText(json), isDataText(text)]).toEqual([true, dataIn(text) !== text]);
+  });
+  fc.assert(property, { numRuns: 1000 });
 });
 
 test("store rule 106: a job that is due after the last possible date has a valid date", async () => {

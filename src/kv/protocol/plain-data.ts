@@ -49,6 +49,14 @@ const MAX_DEPTH = 100;
 const BYTES = "$bytes";
 const LIKE_BYTES = /^\$+bytes$/;
 
+/** The tokens of JSON (RFC 8259). */
+const STRING = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
+const NUMBER = String.raw`-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?`;
+const SPACE = /[ \t\n\r]*/y;
+const SCALAR = new RegExp(`${STRING}|${NUMBER}|true|false|null`, "y");
+const FIELD = new RegExp(`${STRING}${SPACE.source}:`, "y");
+const ONLY_BYTES = new RegExp(String.raw`\{"\$bytes":${STRING}\}`, "y");
+
 /**
  * Returns the text of plain data, or `undefined` if it is too long. Throws a `TypeError` with the path of anything that would arrive changed,
  * such as a `Date`. The path begins with `name`.
@@ -120,23 +128,50 @@ export function valueFromJson(text: string): KvValue {
  * record must not stop the readers of the others, and every application could have stored a string.
  */
 export function dataIn(text: string): KvValue {
-  const data = validDataIn(text);
-  return data === undefined ? text : data;
-}
-
-/** Returns whether `valueFromJson` accepts the text. */
-export function isDataText(text: string): boolean {
-  return validDataIn(text) !== undefined;
-}
-
-function validDataIn(text: string): KvValue | undefined {
   try {
     return valueFromJson(text);
   } catch (error) {
     // Other errors, such as a stack overflow, say nothing about the text.
-    if (error instanceof SyntaxError) return undefined;
+    if (error instanceof SyntaxError) return text;
     throw error;
   }
+}
+
+/**
+ * Returns whether `valueFromJson` accepts the text, and would also do so with the fields that it ignores. Creates no objects: for the values of
+ * one command, that could block the leader for longer than an election timeout.
+ */
+export function isDataText(text: string): boolean {
+  return afterSpace(text, afterValue(text, 0, 1)) === text.length;
+}
+
+/** Returns the position after the value at `start`, whose level is `depth`. If it is invalid, the position is beyond the end. */
+function afterValue(text: string, start: number, depth: number): number {
+  let at = afterSpace(text, start);
+  if (text[at] !== "[" && text[at] !== "{") {
+    const end = after(SCALAR, text, at);
+    // The shortest infinite number is 2e308.
+    const mayBeInfinite = end - at > 4 && text[at] !== '"';
+    return mayBeInfinite && Math.abs(Number(text.slice(at, end))) === Infinity ? Infinity : end;
+  }
+  if (depth > MAX_DEPTH) return after(ONLY_BYTES, text, at);
+  const closing = text[at] === "[" ? "]" : "}";
+  const first = afterSpace(text, at + 1);
+  if (text[first] === closing) return first + 1;
+  do {
+    at = closing === "}" ? after(FIELD, text, afterSpace(text, at + 1)) : at + 1;
+    at = afterSpace(text, afterValue(text, at, depth + 1));
+  } while (text[at] === ",");
+  return text[at] === closing ? at + 1 : Infinity;
+}
+
+function afterSpace(text: string, at: number): number {
+  return at < text.length && text.charCodeAt(at) <= 32 ? after(SPACE, text, at) : at;
+}
+
+function after(token: RegExp, text: string, at: number): number {
+  token.lastIndex = at;
+  return token.test(text) ? token.lastIndex : Infinity;
 }
 
 /** Checks parsed JSON, and converts its bytes. Changes `item`, whose level is `depth`. */
