@@ -14,11 +14,11 @@ import {
 } from "node:fs";
 import { dirname, join, relative } from "node:path";
 
-const PROJECTS = ["tsconfig.json", "src/dashboard/page"];
+const PROJECTS = ["tsconfig.json", "src/tools/dashboard/page"];
 const FOLDERS = ["src", "sim", "bench"];
 /** Files of the pages for browsers, which the compiler does not copy. */
 const ASSETS = /\.(?:html|css|js)$/;
-const PROGRAM = "dist/src/cli/main.js";
+const PROGRAM = "dist/src/tools/cli/main.js";
 const STAMP = "dist/build.sha256";
 
 /** Returns the files in these folders that match `pattern`. */

@@ -3,7 +3,7 @@
 import { availableParallelism, cpus, release, totalmem, type } from "node:os";
 import { resolve } from "node:path";
 import { mustBeWritable, writeOutput } from "../sim/util/writable.ts";
-import { messageOf } from "../src/errors.ts";
+import { messageOf } from "../src/raft/errors.ts";
 import { Clusters } from "./clusters.ts";
 import type { Compared } from "./clusters.ts";
 import { prepareEtcd } from "./etcd/cluster.ts";

@@ -1,7 +1,7 @@
 /** Command-line options of the benchmark, and the plans that they choose. */
 
 import { parseArgs } from "node:util";
-import { messageOf } from "../src/errors.ts";
+import { messageOf } from "../src/raft/errors.ts";
 
 /** All sections, in the order in which they run. Those before `failover` share their clusters. */
 export const SECTIONS = [

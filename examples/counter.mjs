@@ -1,10 +1,7 @@
 // Replicates a counter on three members in one process. Its data is in ./data/counter.
 // Run it: node examples/counter.mjs
 
-import { jsonCommand, jsonState, RaftNode } from "quorate";
-import { RaftClient, withClients } from "quorate/client";
-import { fileStorage } from "quorate/storage";
-import { TcpTransport } from "quorate/tcp";
+import { fileStorage, jsonCommand, jsonState, RaftNode, TcpTransport } from "quorate/raft";
 
 const members = [1, 2, 3].map((n) => ({ id: `n${n}`, address: `127.0.0.1:${7200 + n}` }));
 
@@ -15,15 +12,14 @@ const counter = () => jsonState({
 });
 
 const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
-  id, members, ...withClients(counter()),
+  id, members, stateMachine: counter(),
   storage: fileStorage(`data/counter/${id}`), transport: new TcpTransport(),
 })));
 
-const endpoints = members.map(({ address }) => address);
-const client = RaftClient.connect({ endpoints, stateMachine: "counter" });   // in any process; finds the leader
-const { index, result } = await client.propose(jsonCommand({ add: 5 }));    // on the disks of a majority, and applied
-const { answer } = await client.read();                                     // linearizable
+const { id } = await nodes[0].waitForLeader();
+const leader = nodes[members.findIndex((member) => member.id === id)];
+const { index, result } = await leader.propose(jsonCommand({ add: 5 }));    // on the disks of a majority, and applied
+const { answer } = await nodes[2].read();                                   // linearizable, on any member
 console.log(`entry ${index} made the total ${result}; read back: ${answer.total}`);
 
-await client.close();
 await Promise.all(nodes.map((node) => node.stop()));

@@ -2,10 +2,10 @@
 // Run it in several terminals: node examples/cron.mjs
 
 import { setTimeout } from "node:timers/promises";
-import { KvClient } from "quorate/kv";
+import { connect } from "quorate";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
-const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
+const db = connect(process.env.QUORATE_ENDPOINTS ?? local);
 const stopping = new AbortController();
 process.once("SIGINT", () => stopping.abort());
 
@@ -15,14 +15,14 @@ async function job({ token, signal }) {
 
 async function everyMinute(leader) {
   const slot = `cron/${Math.floor(Date.now() / 60_000)}`;
-  const { status } = await client.compareAndSet(slot, { type: "absent" }, leader.token, { ttlMs: 3_600_000 });
+  const { status } = await db.compareAndSet(slot, { type: "absent" }, leader.token, { ttlMs: 3_600_000 });
   if (status === "ok") await job(leader);
 }
 
-await client.election("cron", { value: `process ${process.pid}` }).run(async (leader) => {
+await db.election("cron", { value: `process ${process.pid}` }).run(async (leader) => {
   while (!leader.signal.aborted) {
     await everyMinute(leader).catch(console.error);
     await setTimeout(1_000);
   }
 }, { signal: stopping.signal });
-await client.close();
+await db.close();

@@ -1,19 +1,18 @@
 // A query that waits until there is something to answer.
 // Run it: node examples/mailboxes.mjs
 
-import { jsonCommand, jsonState, memoryStorage, RaftNode, Topics } from "quorate";
+import { jsonCommand, jsonState, memoryStorage, Notifier, RaftNode, TcpTransport } from "quorate/raft";
 import { RaftClient, withClients } from "quorate/client";
-import { TcpTransport } from "quorate/tcp";
 
-const topics = new Topics();   // one for each state machine
+const notifier = new Notifier();   // one for each state machine
 const mailboxes = jsonState({
   name: "mailboxes",
   initial: {},
   apply(letters, { to, text }) {
     letters[to] = text;
-    topics.notify(to);
+    notifier.notify(to);
   },
-  query: (letters, user) => letters[user] ?? topics.wait(user),
+  query: (letters, user) => letters[user] ?? notifier.wait(user),
 });
 
 const address = "127.0.0.1:7321";

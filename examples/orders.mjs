@@ -3,14 +3,14 @@
 // Run workers, and place order 7: node examples/orders.mjs 7
 
 import { setTimeout } from "node:timers/promises";
-import { KvClient } from "quorate/kv";
+import { connect } from "quorate";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
-const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
+const db = connect(process.env.QUORATE_ENDPOINTS ?? local);
 const stopping = new AbortController();
 process.once("SIGINT", () => stopping.abort());
 
-for (const queue of ["mail", "invoice", "stock"]) await client.topic("order-placed").subscribe(queue);
+for (const queue of ["mail", "invoice", "stock"]) await db.topic("order-placed").subscribe(queue);
 
 async function run(effect, job) {
   console.log(effect, job.data, `attempt ${job.attempt}`);
@@ -19,22 +19,22 @@ async function run(effect, job) {
 
 const options = { signal: stopping.signal };
 const workers = [
-  client.queue("mail").work((job) => run("mail", job), options),
-  client.queue("invoice").work((job) => run("invoice", job), options),
-  client.queue("stock").work(async (job, tx) => {
+  db.queue("mail").work((job) => run("mail", job), options),
+  db.queue("invoice").work((job) => run("invoice", job), options),
+  db.queue("stock").work(async (job, tx) => {
     await run("stock", job);
     tx.increment("sold");                                        // takes effect together with the end of the job
   }, options),
 ];
 
 // One mail per day, no matter how many processes run this program.
-await client.schedule("report", { cron: "0 7 * * *", timeZone: "Europe/Berlin", queue: "mail", data: { report: "sales" } });
+await db.schedule("report", { cron: "0 7 * * *", timeZone: "Europe/Berlin", queue: "mail", data: { report: "sales" } });
 
 const [, , order] = process.argv;
-if (order !== undefined) await client.transaction(async (tx) => {
+if (order !== undefined) await db.transaction(async (tx) => {
   tx.put(`order/${order}`, "placed");
   tx.publish("order-placed", { order });                         // adds a job to each queue, or nothing if the order was not saved
 });
 
 await Promise.all(workers);                                      // until you press Ctrl-C
-await client.close();
+await db.close();

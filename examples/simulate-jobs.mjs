@@ -12,7 +12,7 @@ await simulate({
       tx.put(`paid/${job.data.order}`, 1);
     },
   },
-  workload: ({ store, random }) => store.queue("invoice").enqueue({ order: random.below(1_000) }),
+  workload: ({ db, random }) => db.queue("invoice").enqueue({ order: random.below(1_000) }),
   atEnd({ model: { charges } }) {
     if (new Set(charges).size < charges.length) throw new Error("a customer has paid twice");
   },

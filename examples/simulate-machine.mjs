@@ -18,8 +18,8 @@ const seats = defineMachine("seats", {
 
 await simulate({
   machines: [seats],
-  async workload({ store, random }) {
-    const [shop, seat] = [store.use(seats), `A${random.below(3)}`];
+  async workload({ db, random }) {
+    const [shop, seat] = [db.use(seats), `A${random.below(3)}`];
     if (await shop.isFree(seat)) await shop.reserve(seat, `user${random.below(100)}`);
   },
   invariant({ tables }) {

@@ -3,21 +3,21 @@
 // Only finish the transfers of other processes, until you press Ctrl-C: node examples/transfer.mjs
 
 import { Pool } from "pg";
-import { isRaftError } from "quorate";
-import { KvClient, postgresSource } from "quorate/kv";
+import { connect, isRaftError } from "quorate";
+import { postgresSource, twoPhase } from "quorate/two-phase";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
-const client = KvClient.connect(process.env.QUORATE_ENDPOINTS ?? local);
+const db = connect(process.env.QUORATE_ENDPOINTS ?? local);
 const east = new Pool({ connectionString: process.env.EAST, connectionTimeoutMillis: 5_000 });
 const west = new Pool({ connectionString: process.env.WEST, connectionTimeoutMillis: 5_000 });
 
-const transfers = client.twoPhase("transfers", { east: postgresSource(east), west: postgresSource(west) });
+const transfers = twoPhase(db, "transfers", { east: postgresSource(east), west: postgresSource(west) });
 const recovery = transfers.recover();                            // in every process; it ends with the client
 
 const ADD = "update accounts set cents = cents + $1 where owner = $2";
 const [, , cents] = process.argv;
 
-if (cents === undefined) process.once("SIGINT", () => client.close());
+if (cents === undefined) process.once("SIGINT", () => db.close());
 else try {
   const { pending } = await transfers.run(async (tx) => {
     await tx.prepare("east", async (db) => {
@@ -36,7 +36,7 @@ else try {
   console.error(error.outcome === "rejected" ? "nothing was moved:" : "the money may still move:", error.message);
   process.exitCode = 1;
 } finally {
-  await client.close();
+  await db.close();
 }
 
 await recovery;

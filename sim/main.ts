@@ -11,7 +11,7 @@
 
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { isRaftError, messageOf } from "../src/errors.ts";
+import { isRaftError, messageOf } from "../src/raft/errors.ts";
 import { BatchReport } from "./batch-report.ts";
 import { optionsFrom, taskOf, USAGE } from "./command-line.ts";
 import type { Options } from "./command-line.ts";

@@ -1,53 +1,85 @@
-/** Exports of `quorate`: `embed` and `connect` for a service, its machines, and `RaftNode` for a state machine of your own. */
+/** Exports of `quorate`: `embed` and `connect`, which return a client of the store, and the definitions of machines, queues and sagas. */
 
-export type { LogIndex, Role, Term } from "./core/types.ts";
-export type { PeerStatus } from "./core/status.ts";
-export { connect, embed } from "./embed/embed.ts";
-export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./embed/embed.ts";
-export type { EmbedOptions } from "./embed/options.ts";
-export type { MemberEvents } from "./embed/supervisor.ts";
-export { isRaftError, RaftError } from "./errors.ts";
-export type { LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
-export { systemClock } from "./interfaces/clock.ts";
-export type { Clock, Timer } from "./interfaces/clock.ts";
-export type { Logger } from "./interfaces/logger.ts";
-export { RaftNode } from "./node/node.ts";
-export type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./node/call.ts";
-export type { RaftNodeEvents } from "./node/events.ts";
+import type * as changes from "./store/protocol/changes.ts";
+import type * as keys from "./store/protocol/keys.ts";
+import type * as results from "./store/protocol/results.ts";
+import type { KvValue } from "./store/protocol/values.ts";
+
+export type { CacheOptions, KvCache } from "./store/client/cache.ts";
+export type { KvRead } from "./store/client/calls.ts";
+export type { KvClient, KvClientOptions } from "./store/client/client.ts";
 export type {
-  MemberChange,
-  MembersChanged,
-  MemberStatus,
-  NewMember,
-} from "./interfaces/members.ts";
-export type { Diagnostics, NodeStatus } from "./node/status.ts";
-export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";
-export type { NodeOptions, RepairOptions } from "./node/node.ts";
-export type { CompletionHandler } from "./interfaces/results.ts";
-export { Topics, Wait } from "./interfaces/waiting.ts";
-export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
-export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
-export type { Answered, Applied } from "./interfaces/results.ts";
-export type { DurableState, LeaderTask, LedCluster } from "./interfaces/state-machine.ts";
-export type { AppliedCommand, FullDiskAdvice, StateMachine } from "./interfaces/state-machine.ts";
+  ElectionCallOptions,
+  ElectionOptions,
+  KvElection,
+  Leader,
+} from "./store/client/election.ts";
+export type { JobHandler, KvJob, KvJobEvent } from "./store/client/jobs/attempt.ts";
+export type { CronHandler, CronJob, CronOptions, CronTimes } from "./store/client/jobs/cron.ts";
+export type { KvEnqueued, NewJob } from "./store/client/jobs/enqueue-many.ts";
+export type { KvJobInfo, KvJobPage, ListJobsOptions } from "./store/client/jobs/lookups.ts";
 export type {
-  Difference,
-  MemberVerdict,
-  Repaired,
-  StateRecord,
-  Verification,
-} from "./interfaces/verification.ts";
-export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
-export type { Storage } from "./interfaces/storage.ts";
-export { MemoryNetwork } from "./transport/memory.ts";
-export type { DeliveryPolicy, MemoryNetworkOptions } from "./transport/memory.ts";
-export type { MemoryClientLink, MemoryTransport } from "./transport/memory.ts";
-export type { ClientLink, Transport } from "./interfaces/transport.ts";
-export { defineQueue } from "./kv/protocol/new-jobs.ts";
-export type { QueueDefinition } from "./kv/protocol/new-jobs.ts";
-export type { KvValue, Plain } from "./kv/protocol/values.ts";
-export type { KvTable } from "./kv/client/table.ts";
-export { defineMachine, table } from "./kv/protocol/machines.ts";
+  EnqueueOptions,
+  KvDeadLetter,
+  KvDeletedDeadLetters,
+  KvQueue,
+  KvQueueStatus,
+  KvTopic,
+  PublishOptions,
+  QueueOptions,
+  RescheduleOptions,
+  WorkOptions,
+} from "./store/client/jobs/queue.ts";
+export type { KvEmptied } from "./store/client/jobs/queue.ts";
+export { saga } from "./store/client/jobs/saga.ts";
+export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
+export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";
+export type {
+  IncrementOptions,
+  KvIncrement,
+  KvRange,
+  KvTransactionResult,
+  KvWrite,
+  PutOptions,
+  Transaction,
+  WriteOptions,
+} from "./store/client/keys.ts";
+export type { GrantLeaseOptions, KvLease } from "./store/client/leases.ts";
+export type {
+  KvListedLock,
+  KvListedQueue,
+  KvListedSchedule,
+  ListLocksOptions,
+  ListOptions,
+} from "./store/client/lists.ts";
+export type { HeldLock, KvLock, LockOptions, SemaphoreOptions } from "./store/client/locks.ts";
+export type {
+  KvRegistration,
+  KvService,
+  PickOptions,
+  RegisterOptions,
+  ServiceInstance,
+} from "./store/client/registry.ts";
+export type {
+  KvTable,
+  TableInTransaction,
+  TableWatchOptions,
+  TableWrites,
+} from "./store/client/table.ts";
+export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
+export type { KvEvent, WatchOptions } from "./store/client/watch.ts";
+export { connect, embed } from "./store/embed/embed.ts";
+export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./store/embed/embed.ts";
+export type { EmbedOptions } from "./store/embed/options.ts";
+export type { MemberEvents } from "./store/embed/supervisor.ts";
+export { STORE_NAME } from "./store/protocol/commands.ts";
+export type { JobPriority } from "./store/protocol/job-operations.ts";
+export { MAX_DEAD_LETTERS } from "./store/protocol/jobs.ts";
+export type { JobState, Subscription as KvListedSubscription } from "./store/protocol/jobs.ts";
+export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
+export type { Expiry, RangeOptions } from "./store/protocol/keys.ts";
+export type { KvListedLease } from "./store/protocol/leases.ts";
+export { defineMachine, table } from "./store/protocol/machines.ts";
 export type {
   CommandContext,
   CommandTable,
@@ -57,4 +89,43 @@ export type {
   QueryTable,
   TableDefinition,
   TableRangeOptions,
-} from "./kv/protocol/machines.ts";
+} from "./store/protocol/machines.ts";
+export { defineQueue } from "./store/protocol/new-jobs.ts";
+export type {
+  JobOptions,
+  KvJobOperation,
+  MessageOptions,
+  QueueDefinition,
+} from "./store/protocol/new-jobs.ts";
+export { valueFromJson } from "./store/protocol/plain-data.ts";
+export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";
+export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./store/protocol/values.ts";
+export type { KvValue, Plain } from "./store/protocol/values.ts";
+
+export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
+export type { LogIndex } from "./raft/core/types.ts";
+export { isRaftError, RaftError } from "./raft/errors.ts";
+export type { LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
+export type { Logger } from "./raft/interfaces/logger.ts";
+export type * from "./raft/interfaces/members.ts";
+export type { Verification } from "./raft/interfaces/verification.ts";
+export type { NodeStatus } from "./raft/node/status.ts";
+export type { RemoteStatus } from "./raft/protocol/status.ts";
+export type { Credentials, MemberCredentials } from "./raft/transport/authentication.ts";
+export { createSecret, createToken } from "./raft/transport/tokens.ts";
+
+// Inside the store, these types hold encoded values by default.
+/** Requires that a key has the expected state. */
+export type Condition<Value = KvValue> = keys.Condition<Value>;
+/** The expected state of a key: it does not exist, has this value, or was last written at this log index of the same cluster. */
+export type Expectation<Value = KvValue> = keys.Expectation<Value>;
+/** An operation on a single key. */
+export type KvOperation<Value = KvValue> = keys.KvOperation<Value>;
+/** The result of an operation on a single key. */
+export type KvOperationResult<Value = KvValue> = results.KvOperationResult<Value>;
+/** A value and the log index of the command that wrote it. */
+export type VersionedValue<Value = KvValue> = results.VersionedValue<Value>;
+/** A key with its value. */
+export type KvEntry<Value = KvValue> = results.KvEntry<Value>;
+/** A change of a key. */
+export type KvChange<Value = KvValue> = changes.KvChange<Value>;

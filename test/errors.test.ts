@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { LookupFunction } from "node:net";
 import { expect, test } from "vitest";
-import { isRaftError, messageOf, RaftError } from "../src/errors.ts";
+import { isRaftError, messageOf, RaftError } from "../src/raft/errors.ts";
 
 /** Resolves each name to an IPv4 and an IPv6 address. */
 const lookup: LookupFunction = (_host, _options, callback) =>

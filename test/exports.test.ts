@@ -15,20 +15,17 @@ const root = fileURLToPath(new URL("..", import.meta.url));
  * declarations.
  */
 const PROGRAM = `
-import { MemoryDisk, MemoryNetwork, RaftNode, memoryStorage } from "quorate";
-import type { StateMachine } from "quorate";
+import { decodeMessage, fileStorage, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
+import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, Survivor, verifyLog } from "quorate/admin";
-import { MemberClient, RaftClient, withClients } from "quorate/client";
+import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/client";
 import { Raft, defaultRaftOptions } from "quorate/core";
-import { KvClient, kvStore } from "quorate/kv";
+import { connect } from "quorate";
+import { kvStore } from "quorate/kv";
 import { Metrics } from "quorate/metrics";
 import type { MonitoringEvents } from "quorate/metrics";
 import { simulate } from "quorate/sim";
 import type { SimulateOptions } from "quorate/sim";
-import { fileStorage } from "quorate/storage";
-import type { OpenedStorage } from "quorate/storage";
-import { TcpClientLink, TcpTransport } from "quorate/tcp";
-import { decodeMessage } from "quorate/transport";
 
 export const network = new MemoryNetwork({ clock: undefined });
 export const link = network.clientLink("client");
@@ -40,7 +37,7 @@ export const tcp = new TcpTransport({ listen: "127.0.0.1:0", maxClients: undefin
 export const start = () =>
   RaftNode.start({ id: "a", members: [{ id: "a", address: "a:1" }], storage, transport, ...kvStore() });
 export const status = async () => (await start()).status();
-export const client = KvClient.connect({ endpoints: ["a:1"], link: new TcpClientLink() });
+export const client = connect({ endpoints: ["a:1"], link: new TcpClientLink() });
 export const put = client.put("key", 1);
 export const watch = client.watch({ prefix: "key", after: undefined, signal: undefined });
 export const cache = client.cache({ prefix: "key", timeoutMs: undefined });

@@ -12,12 +12,12 @@ import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
 import { transformSync } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { ERROR_CODES } from "../src/errors.ts";
-import type { Leader } from "../src/kv/client/election.ts";
-import { kvStore } from "../src/kv/store.ts";
-import { RaftNode } from "../src/node/node.ts";
-import { memoryStorage } from "../src/storage/memory.ts";
-import { TcpTransport } from "../src/transport/tcp.ts";
+import { ERROR_CODES } from "../src/raft/errors.ts";
+import type { Leader } from "../src/store/client/election.ts";
+import { kvStore } from "../src/store/member/kv-store.ts";
+import { RaftNode } from "../src/raft/node/node.ts";
+import { memoryStorage } from "../src/raft/storage/memory.ts";
+import { TcpTransport } from "../src/raft/transport/tcp.ts";
 import { freePorts } from "./cli/support.ts";
 import { World } from "./kv/support/world.ts";
 
@@ -145,21 +145,21 @@ async function outputInFolder(program: string): Promise<string> {
 describe("the programs in the guides of the store and its jobs", () => {
   const [store = "", changes, transaction, locks, services, table] = [
     "kvStore()",
-    "client.cache(",
+    "db.cache(",
     "sold out",
-    "client.lock(",
-    "client.register(",
-    'client.table("users',
+    "db.lock(",
+    "db.register(",
+    'db.table("users',
   ].map(storeProgram);
-  const end = "await client.close();";
+  const end = "await db.close();";
 
   test("the first program runs, and all other documented calls of the store work in one program", async () => {
     const [errors, mail, topic, trips, schedule] = [
       '"quorate:job"',
-      "client.queue(",
-      "client.topic(",
+      "db.queue(",
+      "db.topic(",
       "saga(",
-      "client.schedule(",
+      "db.schedule(",
     ].map(storeProgram);
     const stopAfterChange = `
       const ending = new AbortController();
@@ -184,8 +184,8 @@ describe("the programs in the guides of the store and its jobs", () => {
         console.log(trip, id);
         stopping.abort();
       };
-      const { value: mailed } = await client.get("order/7/mailed");
-      await client.queue("trips").enqueue("Rome", { id: "t" });`;
+      const { value: mailed } = await db.get("order/7/mailed");
+      await db.queue("trips").enqueue("Rome", { id: "t" });`;
     const setUpLocks = `
       const storage = { write: async (rows, { token }) => console.log(rows, token > index) };
       const running = 3;`;
@@ -193,7 +193,7 @@ describe("the programs in the guides of the store and its jobs", () => {
       table,
       stopAfterChange,
       changes,
-      `await client.put("stock/7", 1);`,
+      `await db.put("stock/7", 1);`,
       transaction,
       "console.log(answer);",
       setUp,
@@ -290,7 +290,7 @@ test("the documented cron job starts once per minute, although the leader change
   const [text = ""] =
     /^async function everyMinute[\s\S]*stopping\.signal.*/m.exec(exampleOf("cron")) ?? [];
   const program = runInThisContext(
-    `async (client, job, console, stopping, Date, setTimeout) => { ${text} }`,
+    `async (db, job, console, stopping, Date, setTimeout) => { ${text} }`,
   ) as (...environment: readonly unknown[]) => Promise<void>;
   const world = await World.start();
   const { clock } = world.cluster;
@@ -383,8 +383,7 @@ test("the documented client gets results and answers of the documented counter",
     machines,
   );
   const setUp = `
-    import { MemoryDisk, memoryStorage, RaftNode } from "quorate";
-    import { TcpTransport } from "quorate/tcp";
+    import { MemoryDisk, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 
     const endpoints = ["127.0.0.1:7311"];
     const members = [{ id: "n1", address: endpoints[0] }];
@@ -596,7 +595,7 @@ test("the functions and tests in the Figure 2 table exist", () => {
     for (const [, names = "", file = ""] of where.matchAll(
       /((?:`\w+`(?:, )?)+) \(([^)]+\.ts)\)/g,
     )) {
-      const source = readFileSync(join(root, "src", "core", file), "utf8");
+      const source = readFileSync(join(root, "src/raft/core", file), "utf8");
       for (const [, name] of names.matchAll(/`(\w+)`/g)) {
         expect(source, `${name} of "${line}"`).toMatch(
           new RegExp(`^(export )?(function|class) ${name}\\b`, "m"),

@@ -13,7 +13,7 @@ import type { CommandUnknownOpts } from "commander";
 import { API, SymbolFlags } from "typescript/unstable/sync";
 import type { Checker, Symbol as Declared, Type } from "typescript/unstable/sync";
 import { beforeAll, expect, test } from "vitest";
-import { COMMANDS } from "../src/cli/run.ts";
+import { COMMANDS } from "../src/tools/cli/run.ts";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const load = createRequire(import.meta.url);

@@ -8,6 +8,7 @@ import { describe, expect, test } from "vitest";
 const root = fileURLToPath(new URL("..", import.meta.url));
 const MAX_FILE_LINES = 700;
 const MAX_FUNCTION_LINES = 70;
+const PARTS = ["raft/", "store/", "tools/"];
 
 interface Source {
   readonly path: string;
@@ -50,8 +51,7 @@ const ENTRY_POINTS: readonly string[] = [
 
 interface Row {
   readonly names: readonly string[];
-  /** `undefined` means that everything may be imported. */
-  readonly mayImport: readonly string[] | undefined;
+  readonly mayImport: readonly string[];
   readonly mayImportTypes: readonly string[];
   readonly mayImportEntryPoints: boolean;
 }
@@ -59,19 +59,17 @@ interface Row {
 const quoted = (text = ""): string[] =>
   [...text.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
 
-/** Reads the table of folders in a README. Its last column says what each folder may import. */
+/** Reads the tables of folders in a README. Their last column says what each folder may import. */
 function layoutOf(folder: string): readonly Row[] {
   const readme = readFileSync(join(root, folder, "README.md"), "utf8");
-  const [, table = ""] = /^\| folder \|.*\n\|[-|]+\n((?:\|.*\n)+)/m.exec(readme) ?? [];
-  return table
-    .trimEnd()
-    .split("\n")
+  return [...readme.matchAll(/^\| folder \|.*\n\|[-|]+\n((?:\|.*\n)+)/gm)]
+    .flatMap(([, table = ""]) => table.trimEnd().split("\n"))
     .map((line) => line.split("|").map((cell) => cell.trim()))
     .map(([, names, , , allowed = ""]) => {
       const [values, types] = allowed.split("types of ");
       return {
         names: quoted(names),
-        mayImport: allowed === "everything" ? undefined : quoted(values),
+        mayImport: quoted(values),
         mayImportTypes: quoted(types),
         mayImportEntryPoints: allowed.includes("the entry points"),
       };
@@ -80,23 +78,29 @@ function layoutOf(folder: string): readonly Row[] {
 
 describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) => {
   const rows = layoutOf(folder);
-  const topOf = (path: string): string =>
-    new RegExp(`^${folder}/([^/]+/|[^/]+$)`).exec(path)?.[1] ?? path;
-  const rowOf = (path: string): number =>
-    rows.findIndex(({ names }) => names.includes(topOf(path)));
+  const isIn = (names: readonly string[], path: string): boolean =>
+    names.some((name) => path.startsWith(`${folder}/${name}`));
+  const rowOf = (path: string): number => rows.findIndex(({ names }) => isIn(names, path));
+  const entriesIn = (part: string): string[] =>
+    readdirSync(join(root, folder, part), { withFileTypes: true })
+      .map((entry) => part + entry.name + (entry.isDirectory() ? "/" : ""))
+      .flatMap((name) => (folder === "src" && PARTS.includes(name) ? entriesIn(name) : name));
 
   test("the table of folders lists all folders and files, and no others", () => {
-    const entries = readdirSync(join(root, folder), { withFileTypes: true });
-    const found = entries.map((entry) => entry.name + (entry.isDirectory() ? "/" : ""));
     expect(rows.flatMap(({ names }) => names).toSorted()).toEqual(
-      found.filter((name) => name !== "README.md").toSorted(),
+      entriesIn("")
+        .filter((name) => name !== "README.md")
+        .toSorted(),
     );
   });
 
   test("the table of folders allows imports only from folders further down", () => {
-    const wrong = rows.flatMap(({ names, mayImport = [], mayImportTypes }, at) =>
+    const wrong = rows.flatMap(({ names, mayImport, mayImportTypes }, at) =>
       [...mayImport, ...mayImportTypes]
-        .filter((target) => rowOf(`${folder}/${target}`) <= at)
+        .filter(
+          (target) =>
+            rows.findIndex((row) => row.names.some((name) => name.startsWith(target))) <= at,
+        )
         .map((target) => `${names.join()} -> ${target}`),
     );
     expect(wrong).toEqual([]);
@@ -107,11 +111,10 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
       if (folder === "sim" && target.startsWith("src/")) return true;
       const row = rows[rowOf(path)];
       if (row === undefined || !target.startsWith(`${folder}/`)) return false;
-      const top = topOf(target);
-      if (row.names.includes(top) || row.mayImport === undefined) return true;
+      if (isIn(row.names, target)) return true;
       if (row.mayImportEntryPoints && ENTRY_POINTS.includes(target)) return true;
-      if (top === "errors.ts") return !row.names.includes("core/");
-      return row.mayImport.includes(top) || (isType && row.mayImportTypes.includes(top));
+      if (target === "src/raft/errors.ts") return !row.names.includes("raft/core/");
+      return isIn(row.mayImport, target) || (isType && isIn(row.mayImportTypes, target));
     };
     const wrong = sourcesIn(folder).flatMap((source) =>
       importsOf(source)
@@ -123,26 +126,36 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
 });
 
 test.each([
-  ["machine", ["client", "runner"]],
-  ["runner", ["client"]],
-  ["client", ["machine", "runner"]],
-  ["protocol", ["client", "machine", "runner"]],
-])("kv/%s/ imports nothing from the folders %j of the store", (side, others) => {
-  const wrong = sourcesIn(`src/kv/${side}`).flatMap((source) =>
+  ["raft", /^src\/raft\//],
+  ["store", /^src\/(raft|store)\//],
+])("%s/ imports nothing from the parts above it, whatever the table says", (part, allowed) => {
+  const wrong = sourcesIn(`src/${part}`).flatMap((source) =>
     importsOf(source)
-      .filter(({ target }) => others.some((other) => target.startsWith(`src/kv/${other}/`)))
+      .filter(({ target }) => !allowed.test(target))
       .map(({ target }) => `${source.path} -> ${target}`),
   );
   expect(wrong).toEqual([]);
 });
 
-test("the command line and the page use only what the package exports, the member of embed, and general helpers", () => {
-  const general = /^src\/(cli\/|dashboard\/|embed\/|util\/|errors\.ts$)/;
-  const wrong = ["src/cli", "src/dashboard"].flatMap(sourcesIn).flatMap((source) =>
-    importsOf(source)
-      .filter(({ target }) => !ENTRY_POINTS.includes(target) && !general.test(target))
-      .map(({ target }) => `${source.path} -> ${target}`),
-  );
+test("the replicated state and the code that it loads reach no clock, logger, timer, randomness or time zone", () => {
+  const forbidden =
+    /\/(clock|logger|logging|waiting|scope|random|channels|state-machine|cron)\.ts$/;
+  const impure =
+    /\b(Date\.now|Date\(\)|Intl|toLocale|localeCompare|Math\.random|set(Timeout|Interval|Immediate)|new Promise|(performance|process|console)\.)|random(UUID|Int|Bytes)|node:(?!buffer|crypto|net|util|zlib)/;
+  const all = new Map(sourcesIn("src").map((source) => [source.path, source]));
+  const reached = new Set(sourcesIn("src/store/state").map(({ path }) => path));
+  const wrong: string[] = [];
+  // The loop also visits the paths that it adds.
+  for (const path of reached) {
+    const source = all.get(path) as Source;
+    const [found] = impure.exec(withoutComments(source.text)) ?? [];
+    if (found !== undefined) wrong.push(`${path}: ${found}`);
+    for (const { target, isType } of importsOf(source)) {
+      if (isType && !path.startsWith("src/store/state/")) continue;
+      if (forbidden.test(target)) wrong.push(`${path} -> ${target}`);
+      else if (!isType) reached.add(target);
+    }
+  }
   expect(wrong).toEqual([]);
 });
 
@@ -168,7 +181,7 @@ test("the source code has no import cycles", () => {
 test("the core uses no clock, timers, promises, randomness or Node modules", () => {
   const impure =
     /\b(Date|Math\.random|setTimeout|setInterval|setImmediate|process\.|Promise|await|async)\b|node:/;
-  const wrong = sourcesIn("src/core").flatMap(({ path, text }) =>
+  const wrong = sourcesIn("src/raft/core").flatMap(({ path, text }) =>
     withoutComments(text)
       .split("\n")
       .filter((line) => impure.test(line))
@@ -178,15 +191,15 @@ test("the core uses no clock, timers, promises, randomness or Node modules", () 
 });
 
 test("commands print only through terminal.ts, which escapes control characters", () => {
-  const printing = sourcesIn("src/cli").filter(({ text }) =>
+  const printing = sourcesIn("src/tools/cli").filter(({ text }) =>
     /process\.std(out|err)\.write|console\.|styleText/.test(text),
   );
-  expect(printing.map(({ path }) => path)).toEqual(["src/cli/terminal.ts"]);
+  expect(printing.map(({ path }) => path)).toEqual(["src/tools/cli/terminal.ts"]);
 });
 
 test("only one source file uses msgpackr", () => {
-  const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr"'));
-  expect(using.map(({ path }) => path)).toEqual(["src/codec/msgpack.ts"]);
+  const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr'));
+  expect(using.map(({ path }) => path)).toEqual(["src/raft/codec/msgpack.ts"]);
 });
 
 /** Returns the numbers of the rules in a list. */

@@ -1,7 +1,7 @@
 /** Three cores in memory. Writes are durable at once and messages arrive at once. */
 
-import type * as Core from "../../src/core/index.ts";
-import type { Configuration, Input, Ready, StoredState } from "../../src/core/index.ts";
+import type * as Core from "../../src/raft/core/index.ts";
+import type { Configuration, Input, Ready, StoredState } from "../../src/raft/core/index.ts";
 
 const IDS = ["n1", "n2", "n3"];
 

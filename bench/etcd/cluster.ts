@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";

@@ -1,7 +1,7 @@
 /** Running clusters with a load over HTTP. Stopping such a system leaves its members running. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import type { EtcdSystem } from "../etcd/cluster.ts";
 import { commandOf } from "../quorate/build.ts";

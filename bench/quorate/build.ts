@@ -9,11 +9,9 @@ import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import type * as Core from "../../src/core/index.ts";
+import type * as Core from "../../src/raft/core/index.ts";
 import type * as Main from "../../src/index.ts";
-import type * as Kv from "../../src/kv/index.ts";
-import type * as Storage from "../../src/storage/index.ts";
-import type * as Tcp from "../../src/transport/tcp.ts";
+import type * as Library from "../../src/raft/index.ts";
 
 export interface Build {
   readonly name: "quorate" | "other build";
@@ -21,19 +19,17 @@ export interface Build {
   readonly folder: string;
 }
 
-export type Connect = (options: Kv.KvClientOptions) => Kv.KvClient;
+export type Connect = (options: Main.KvClientOptions) => Main.KvClient;
 
 interface Exports {
   readonly quorate: typeof Main;
   readonly "quorate/core": typeof Core;
-  readonly "quorate/kv": typeof Kv;
-  readonly "quorate/storage": typeof Storage;
-  readonly "quorate/tcp": typeof Tcp;
 }
 
 interface Manifest {
   readonly version: string;
   readonly bin: { readonly quorate: string };
+  readonly exports: object;
 }
 
 export const THIS_BUILD: Build = {
@@ -62,18 +58,28 @@ export async function importFrom<Name extends keyof Exports>(
   folder: string,
   name: Name,
 ): Promise<Exports[Name]> {
-  const path = createRequire(join(folder, "package.json")).resolve(name);
-  return (await import(pathToFileURL(path).href)) as Exports[Name];
+  return (await load(folder, name)) as Exports[Name];
+}
+
+/** Imports `quorate/raft`. Version 0.2.0 has its exports in three entry points. */
+export async function libraryOf(folder: string): Promise<typeof Library> {
+  const isOld = !("./raft" in manifestOf(folder).exports);
+  const names = isOld ? ["quorate", "quorate/storage", "quorate/tcp"] : ["quorate/raft"];
+  const parts = await Promise.all(names.map((name) => load(folder, name)));
+  return Object.assign({}, ...parts) as typeof Library;
+}
+
+function load(folder: string, name: string): Promise<unknown> {
+  return import(pathToFileURL(createRequire(join(folder, "package.json")).resolve(name)).href);
 }
 
 /** Returns a function that creates clients of the build in a folder. */
 export async function clientsOf(
   folder: string,
-  credentials: Tcp.Credentials = {},
+  credentials: Main.Credentials = {},
 ): Promise<Connect> {
-  const { KvClient } = await importFrom(folder, "quorate/kv");
-  const { TcpClientLink } = await importFrom(folder, "quorate/tcp");
-  return (options) => KvClient.connect({ link: new TcpClientLink(credentials), ...options });
+  const { connect } = await importFrom(folder, "quorate");
+  return (options) => connect({ ...credentials, ...options });
 }
 
 /** Returns the commit of a build, or its version if it is not a checkout. */

@@ -1,7 +1,7 @@
 /** A client that works on a queue, and one that watches a key. Each job changes the key, and each change adds the next job. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvClient } from "../../src/kv/index.ts";
+import type { KvClient } from "../../src/index.ts";
 
 const NAME = "busy";
 

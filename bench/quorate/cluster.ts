@@ -3,8 +3,8 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import type { KvClientOptions, KvClient } from "../../src/kv/index.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import type { KvClientOptions, KvClient } from "../../src/index.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";

@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";

@@ -1,7 +1,7 @@
 /** A process that embeds one member: `embedded-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { importFrom } from "./build.ts";
+import { libraryOf } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { EmbeddedTarget } from "./embedded-target.ts";
 import { MapMachine } from "./map-machine.ts";
@@ -11,9 +11,7 @@ const NEVER = 2 ** 50;
 const { build, id, members, folder, snapshots } = JSON.parse(
   process.argv[2] ?? "",
 ) as MemberOptions;
-const { RaftNode } = await importFrom(build, "quorate");
-const { fileStorage } = await importFrom(build, "quorate/storage");
-const { TcpTransport } = await importFrom(build, "quorate/tcp");
+const { fileStorage, RaftNode, TcpTransport } = await libraryOf(build);
 
 const startedAt = performance.now();
 const node = await RaftNode.start({

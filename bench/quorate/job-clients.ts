@@ -1,7 +1,7 @@
 /** Clients of quorate that add jobs to a queue and run them. */
 
 import { subscribe } from "node:diagnostics_channel";
-import type { KvClient, KvJobEvent, KvQueue } from "../../src/kv/index.ts";
+import type { KvClient, KvJobEvent, KvQueue } from "../../src/index.ts";
 import { jobDataOf, MAX_RUNNING } from "../load/job-data.ts";
 import type { JobData } from "../load/job-data.ts";
 import type { Outcome } from "../load/target.ts";

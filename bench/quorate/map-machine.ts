@@ -1,6 +1,6 @@
 /** A minimal state machine: a `Map` whose commands set a key to a value. */
 
-import type { AppliedCommand, StateMachine } from "../../src/index.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/index.ts";
 import { pack, unpack } from "../bare/frames.ts";
 
 export function encodePut(key: string, value: string): Uint8Array {

@@ -2,8 +2,8 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createToken } from "../../src/transport/secret.ts";
-import type { Credentials } from "../../src/transport/tcp.ts";
+import { createToken } from "../../src/raft/transport/tokens.ts";
+import type { Credentials } from "../../src/raft/transport/authentication.ts";
 import { THIS_BUILD } from "./build.ts";
 
 export type Protection = "none" | "secret" | "certificates";

@@ -1,6 +1,6 @@
 /** Sends load to a key-value store over TCP, with one `KvClient` per connection. */
 
-import type { KvClient } from "../../src/kv/index.ts";
+import type { KvClient } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import type { Connect } from "./build.ts";

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvEvent } from "../../src/kv/index.ts";
+import type { KvEvent } from "../../src/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { LoadResult, WatchJob } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";

@@ -7,7 +7,7 @@ import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";

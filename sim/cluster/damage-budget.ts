@@ -2,7 +2,7 @@
 
 import { damages as isLostBy } from "../engine/trace.ts";
 import type { Damage } from "../engine/trace.ts";
-import type { NodeId } from "../../src/core/types.ts";
+import type { NodeId } from "../../src/raft/core/types.ts";
 import { isQuorum } from "../safety/ghost.ts";
 import type { Ghost } from "../safety/ghost.ts";
 

@@ -7,8 +7,8 @@
  * change it on request (L6). Nodes at rest must have no unfinished work (S24). Drills with single faults follow.
  */
 
-import { membersOf } from "../../src/core/membership.ts";
-import type { RaftState } from "../../src/core/state.ts";
+import { membersOf } from "../../src/raft/core/membership.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";

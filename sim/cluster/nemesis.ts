@@ -8,7 +8,7 @@ import type { FaultWorld } from "./fault-world.ts";
 import type { Fault, Schedule, TriggerEvent, When } from "../schedule/schedule.ts";
 import type { Action } from "../schedule/action.ts";
 import { KIND } from "../engine/scheduler.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 
 interface Armed {
   readonly fault: Fault;

@@ -1,6 +1,6 @@
 /** Wraps a state machine so that checkers see its inputs and outputs. Its behaviour stays the same. */
 
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { wrapped } from "./wrapped-machine.ts";
 
 export interface MachineObserver {

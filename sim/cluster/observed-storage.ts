@@ -3,8 +3,8 @@
  * The behaviour of the storage stays the same.
  */
 
-import type { LogIndex, SnapshotMeta } from "../../src/core/types.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
+import type { LogIndex, SnapshotMeta } from "../../src/raft/core/types.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
 
 export interface StorageObserver {
   readonly onSwitch: (meta: SnapshotMeta, chunks: readonly Uint8Array[]) => void;

@@ -5,13 +5,13 @@
  */
 
 import { idOf } from "../schedule/schedule.ts";
-import { nameOf } from "../../src/core/founding.ts";
-import { has, isElectable, lastConfiguration, membersOf } from "../../src/core/membership.ts";
-import type { Configuration, Member, NodeId } from "../../src/core/types.ts";
-import { isRaftError, messageOf } from "../../src/errors.ts";
-import { idOf as memberId } from "../../src/node/members/members.ts";
-import type { MemberChange, MembersChanged } from "../../src/interfaces/members.ts";
-import type { RaftNode } from "../../src/node/node.ts";
+import { nameOf } from "../../src/raft/core/founding.ts";
+import { has, isElectable, lastConfiguration, membersOf } from "../../src/raft/core/membership.ts";
+import type { Configuration, Member, NodeId } from "../../src/raft/core/types.ts";
+import { isRaftError, messageOf } from "../../src/raft/errors.ts";
+import { idOf as memberId } from "../../src/raft/node/members/members.ts";
+import type { MemberChange, MembersChanged } from "../../src/raft/interfaces/members.ts";
+import type { RaftNode } from "../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import { codeOf } from "../engine/recorder.ts";
 import type { Ghost } from "../safety/ghost.ts";

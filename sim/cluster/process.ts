@@ -5,14 +5,14 @@
  * it still does has an effect.
  */
 
-import { UNNAMED } from "../../src/interfaces/state-machine.ts";
+import { UNNAMED } from "../../src/raft/interfaces/state-machine.ts";
 import { idOf } from "../schedule/schedule.ts";
-import { idOf as memberId } from "../../src/node/members/members.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import type { NodeOptions } from "../../src/node/node.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
-import type { LogIndex, SnapshotMeta } from "../../src/core/types.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
+import { idOf as memberId } from "../../src/raft/node/members/members.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import type { NodeOptions } from "../../src/raft/node/node.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
+import type { LogIndex, SnapshotMeta } from "../../src/raft/core/types.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
 import type { Application, ApplicationMember } from "./application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { SimDisk } from "../disk/disk.ts";

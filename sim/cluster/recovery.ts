@@ -1,19 +1,19 @@
 /**
- * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/node/members/recovery.ts`).
+ * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/members/recovery.ts`).
  * All nodes are down meanwhile, and the disks take no time, so that no other fault interferes. The other nodes then start with empty disks.
  *
  * If the checks of the application cannot follow it into a new cluster, the operator only asks for the verdicts or takes the backup, and
  * the old cluster goes on.
  */
 
-import type { Entry } from "../../src/core/types.ts";
-import { isRaftError } from "../../src/errors.ts";
-import { UNNAMED } from "../../src/interfaces/state-machine.ts";
-import type { CapturedState } from "../../src/interfaces/state-machine.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
-import { idOf } from "../../src/node/members/members.ts";
-import { foundFrom, mostRecent, stateAtEnd } from "../../src/node/members/recovery.ts";
-import type { Survivor } from "../../src/node/members/recovery.ts";
+import type { Entry } from "../../src/raft/core/types.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import { UNNAMED } from "../../src/raft/interfaces/state-machine.ts";
+import type { CapturedState } from "../../src/raft/interfaces/state-machine.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
+import { idOf } from "../../src/raft/node/members/members.ts";
+import { foundFrom, mostRecent, stateAtEnd } from "../../src/raft/node/members/recovery.ts";
+import type { Survivor } from "../../src/raft/node/members/recovery.ts";
 import { causesOf } from "../engine/recorder.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { NodeView } from "../safety/ghost.ts";

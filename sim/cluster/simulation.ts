@@ -5,9 +5,9 @@
 
 import { allowsLeases } from "../schedule/leases.ts";
 import { idOf } from "../schedule/schedule.ts";
-import { hasLease } from "../../src/core/lease.ts";
-import type { RaftState } from "../../src/core/state.ts";
-import type { NodeId } from "../../src/core/types.ts";
+import { hasLease } from "../../src/raft/core/lease.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import type { NodeId } from "../../src/raft/core/types.ts";
 import type { Application, Workload } from "./application.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { ClientNetwork } from "../network/client-link.ts";

@@ -1,7 +1,7 @@
 /** Wrappers that make a state machine slow to apply commands or to write snapshots. */
 
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { isPromise } from "../../src/util/promises.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { isPromise } from "../../src/raft/util/promises.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import { wrapped } from "./wrapped-machine.ts";

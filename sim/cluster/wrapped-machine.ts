@@ -1,6 +1,6 @@
 /** The base of all wrappers of a state machine. */
 
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 
 /** Returns a state machine that passes everything on to `machine`. A wrapper replaces some of its properties. */
 export function wrapped<Result, Query, Answer>(

@@ -4,9 +4,9 @@
 
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import { idOf } from "../schedule/schedule.ts";
-import type { LogIndex } from "../../src/core/types.ts";
-import { messageOf } from "../../src/errors.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import { messageOf } from "../../src/raft/errors.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type {
   Application,
   ApplicationMember,

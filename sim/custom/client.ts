@@ -3,9 +3,9 @@
  * never retries a command with an unknown outcome, because without a session the command could take effect twice.
  */
 
-import { RaftError, rejection } from "../../src/errors.ts";
-import type { LeaderHint, RaftErrorCode } from "../../src/errors.ts";
-import type { ClientLink, Connection } from "../../src/interfaces/transport.ts";
+import { RaftError, rejection } from "../../src/raft/errors.ts";
+import type { LeaderHint, RaftErrorCode } from "../../src/raft/errors.ts";
+import type { ClientLink, Connection } from "../../src/raft/interfaces/transport.ts";
 import type { SimClock } from "../engine/clock.ts";
 import type { Rng } from "../util/random.ts";
 import type { ClientPlan } from "../schedule/schedule.ts";

@@ -3,7 +3,7 @@
  * digests are.
  */
 
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { valueText } from "./operation.ts";
 
 /** A value whose equality is obvious: text, a number or bytes. */

@@ -1,15 +1,15 @@
 /** Runs the machines, the handlers and the workload of a user of `quorate/sim` with the key-value store. */
 
-import { fromStored } from "../../src/kv/protocol/values.ts";
-import { messageOf } from "../../src/errors.ts";
-import { prefixOfTable } from "../../src/kv/protocol/machines.ts";
-import type { Machine } from "../../src/kv/protocol/machines.ts";
-import { runWithTimeLimit } from "../../src/kv/runner/time-limit.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
-import { withTimeAndRandom } from "../../src/testing/replaced-globals.ts";
-import { isObject } from "../../src/util/check-options.ts";
+import { fromStored } from "../../src/store/protocol/values.ts";
+import { messageOf } from "../../src/raft/errors.ts";
+import { prefixOfTable } from "../../src/store/protocol/machines.ts";
+import type { Machine } from "../../src/store/protocol/machines.ts";
+import { runWithTimeLimit } from "../../src/store/member/machines/time-limit.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
+import { withTimeAndRandom } from "../../src/store/testing/replaced-globals.ts";
+import { isObject } from "../../src/raft/util/check-options.ts";
 import type {
   Application,
   ApplicationMember,

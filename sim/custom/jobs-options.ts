@@ -1,12 +1,12 @@
 /** The options of `simulate` for the machines and the handlers of a service. */
 
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import type { KvJob } from "../../src/kv/client/jobs/attempt.ts";
-import type { KvDeadLetter } from "../../src/kv/client/jobs/queue.ts";
-import type { TransactionWrites } from "../../src/kv/client/transactions.ts";
-import type { Machine, TableDefinition } from "../../src/kv/protocol/machines.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import type { KvJob } from "../../src/store/client/jobs/attempt.ts";
+import type { KvDeadLetter } from "../../src/store/client/jobs/queue.ts";
+import type { TransactionWrites } from "../../src/store/client/transactions.ts";
+import type { Machine, TableDefinition } from "../../src/store/protocol/machines.ts";
+import type { KvValue } from "../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
 
 /** Options of `simulate` for the machines and the handlers of a service. It needs `workload`, and `machines` or `jobs`. */
@@ -28,7 +28,7 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    * One call of a client, which usually calls commands or adds jobs. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
    * overlap. Its process, too, can die at any `await`.
    *
-   * A call must end. An error that it throws is a violation, unless `store` rejected with it because of a fault. So catch the errors
+   * A call must end. An error that it throws is a violation, unless `db` rejected with it because of a fault. So catch the errors
    * that your commands throw on purpose.
    */
   readonly workload: (process: SimulatedProcess<Model>) => unknown;
@@ -44,7 +44,7 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
 /** A process in simulated time, with a client of the store. */
 export interface SimulatedProcess<Model = undefined> {
   /** A client of the store. Its network delays and loses messages, and its leases last for two seconds. */
-  readonly store: KvClient;
+  readonly db: KvClient;
   readonly model: Model;
   /** Randomness of this call. It does not depend on other calls. */
   readonly random: SeededRandom;

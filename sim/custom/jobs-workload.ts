@@ -3,9 +3,9 @@
  * jobs that are left.
  */
 
-import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
-import { messageOf } from "../../src/errors.ts";
-import { isObject } from "../../src/util/check-options.ts";
+import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
+import { messageOf } from "../../src/raft/errors.ts";
+import { isObject } from "../../src/raft/util/check-options.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { newOperation } from "../engine/trace.ts";
@@ -305,7 +305,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
 
   #contextOf(process: ClientProcess, random: Rng): SimulatedProcess<unknown> {
     const { model } = this.#parts;
-    return { store: process.store, model, random, sleep: (ms) => sleep(process.clock, ms) };
+    return { db: process.store, model, random, sleep: (ms) => sleep(process.clock, ms) };
   }
 
   /**

@@ -9,9 +9,9 @@
 import type { AppliedBatch } from "../safety/application-checks.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { isDeepStrictEqual } from "node:util";
-import type { LogIndex } from "../../src/core/types.ts";
-import { messageOf } from "../../src/errors.ts";
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import { messageOf } from "../../src/raft/errors.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import { differenceText } from "./difference.ts";

@@ -1,6 +1,6 @@
 /** The options and results of `simulate`, and the validation of options. */
 
-import type { NodeReadOptions } from "../../src/node/call.ts";
+import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import type {
   AnswerOf,
   Answered,
@@ -8,7 +8,7 @@ import type {
   QueryOf,
   ReadArguments,
   ResultOf,
-} from "../../src/interfaces/results.ts";
+} from "../../src/raft/interfaces/results.ts";
 import {
   anyFunction,
   hasMethods,
@@ -19,11 +19,11 @@ import {
   oneOf,
   throwIfInvalid,
   validateOptions,
-} from "../../src/util/check-options.ts";
-import type { Rules } from "../../src/util/check-options.ts";
-import { stateMachineMethods } from "../../src/interfaces/state-machine.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { machineRule } from "../../src/kv/protocol/machines.ts";
+} from "../../src/raft/util/check-options.ts";
+import type { Rules } from "../../src/raft/util/check-options.ts";
+import { stateMachineMethods } from "../../src/raft/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { machineRule } from "../../src/store/protocol/machines.ts";
 import { PROFILES } from "../schedule/schedule.ts";
 import type { FaultProfile } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";

@@ -1,8 +1,8 @@
 /** Makes the calls of a user's workload: one for each planned operation of the schedule, and those of the liveness phase. */
 
-import { isRaftError } from "../../src/errors.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import type { FinalCall } from "../cluster/application.ts";
 import type { Scheduler } from "../engine/scheduler.ts";
 import { onTime } from "../engine/timetable.ts";

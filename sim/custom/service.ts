@@ -4,11 +4,11 @@
  * type, so client and member exchange them in memory.
  */
 
-import { rejection } from "../../src/errors.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { RaftNode } from "../../src/node/node.ts";
-import type { CompletionHandler } from "../../src/interfaces/results.ts";
-import type { Connection, ConnectionHandler } from "../../src/interfaces/transport.ts";
+import { rejection } from "../../src/raft/errors.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { RaftNode } from "../../src/raft/node/node.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
+import type { Connection, ConnectionHandler } from "../../src/raft/interfaces/transport.ts";
 import type { Request } from "./operation.ts";
 
 export type Reply =

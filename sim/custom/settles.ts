@@ -1,6 +1,6 @@
 /** Detects promises that can never settle in simulated time, because they wait for a timer or I/O. */
 
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 import { nextImmediate } from "../engine/scheduler.ts";
 
 /** Describes such a promise in messages. */

@@ -2,9 +2,9 @@
 
 import { runApplication } from "../cluster/run.ts";
 import { createHash } from "node:crypto";
-import { RaftError } from "../../src/errors.ts";
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { throwIfInvalid } from "../../src/util/check-options.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import { generate } from "../schedule/generate.ts";
 import { Rng } from "../util/random.ts";
 import { writeOutput } from "../util/writable.ts";
@@ -67,14 +67,14 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
  * ```ts
  * await simulate({
  *   machines: [shop],
- *   workload: ({ store, random }) => store.use(shop).buy(`user ${random.below(9)}`),
+ *   workload: ({ db, random }) => db.use(shop).buy(`user ${random.below(9)}`),
  *   invariant: ({ tables }) => assert(tables(shop).tickets.size <= 3),
  * });
  *
  * await simulate({
  *   model: () => ({ sent: new Set() }),
  *   jobs: { mail: async (job, tx, { model }) => void model.sent.add(job.idempotencyKey) },
- *   workload: ({ store, random }) => store.queue("mail").enqueue({ order: random.below(100) }),
+ *   workload: ({ db, random }) => db.queue("mail").enqueue({ order: random.below(100) }),
  *   atEnd: ({ model }) => assert(model.sent.size > 0),
  * });
  * ```

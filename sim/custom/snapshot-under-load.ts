@@ -5,8 +5,8 @@
  * steps of a large state.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type { GoldenLog } from "../safety/ghost.ts";
 
 /** Maximum number of log entries before and after the snapshot from which the commands are taken. */

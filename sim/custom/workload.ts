@@ -1,10 +1,10 @@
 /** Runs the user's workload: one call for each planned operation of the schedule, each with its own random numbers. */
 
 import { addressOf } from "../schedule/schedule.ts";
-import type { NodeReadOptions } from "../../src/node/call.ts";
-import type { Answered, Applied } from "../../src/interfaces/results.ts";
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { isRaftError, RaftError } from "../../src/errors.ts";
+import type { NodeReadOptions } from "../../src/raft/node/call.ts";
+import type { Answered, Applied } from "../../src/raft/interfaces/results.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { isRaftError, RaftError } from "../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { SimClientLink } from "../network/client-link.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";

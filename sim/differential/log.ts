@@ -1,12 +1,12 @@
 /** A log of odd commands that depends only on its seed. Its first half has format version 1, and the rest has version 2. */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
-import { attributed, encodeCommand, stamped } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
+import { attributed, encodeCommand, stamped } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { TransactionOperation } from "../../src/store/protocol/transactions.ts";
+import { MAX_VALUE_LENGTH } from "../../src/store/protocol/values.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { EARLIEST_MS } from "../engine/wall-clock.ts";
 import { oddCommand } from "../kv/odd-requests.ts";
 import { randomCommand } from "../kv/random-command.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 import { parseInteger } from "../util/parse-integer.ts";
 import { scratchFolder } from "../util/scratch.ts";
 import type { Habits, Task } from "./member.ts";

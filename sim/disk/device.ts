@@ -4,7 +4,7 @@
  * A write takes effect, and a read sees the data, when the operation completes, and never within the call.
  */
 
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 import type { DurableChange } from "./durable-state.ts";
 import type { Rng } from "../util/random.ts";
 import type { State } from "../engine/recorder.ts";

@@ -2,7 +2,7 @@
 
 import type { Damage } from "../engine/trace.ts";
 import type { DamageKind, DamagedRecords } from "../schedule/action.ts";
-import type { LogFolder } from "../../src/storage/log/folder.ts";
+import type { LogFolder } from "../../src/raft/storage/log/folder.ts";
 import type { Device } from "./device.ts";
 import type { DurableState } from "./durable-state.ts";
 import type { Rng } from "../util/random.ts";

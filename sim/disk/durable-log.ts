@@ -4,8 +4,8 @@
  * segment without needed entries.
  */
 
-import { decodeHeader, HEADER_BYTES, recordAt, seedOf } from "../../src/storage/log/format.ts";
-import type { FoundRecord } from "../../src/storage/log/format.ts";
+import { decodeHeader, HEADER_BYTES, recordAt, seedOf } from "../../src/raft/storage/log/format.ts";
+import type { FoundRecord } from "../../src/raft/storage/log/format.ts";
 import { DurableState } from "./durable-state.ts";
 import type { DurableChange } from "./durable-state.ts";
 import type { Content, Names } from "./files.ts";

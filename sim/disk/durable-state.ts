@@ -5,10 +5,10 @@
 
 import { damages } from "../engine/trace.ts";
 import type { Damage } from "../engine/trace.ts";
-import type { Entry, EntryId, HardState, LogIndex, Term } from "../../src/core/types.ts";
-import type { FoundingRecord } from "../../src/core/founding.ts";
-import type { Change, Checkpoint, SnapshotMark } from "../../src/storage/log/format.ts";
-import { decodeEntries, EntryHeads } from "../../src/codec/log-entries.ts";
+import type { Entry, EntryId, HardState, LogIndex, Term } from "../../src/raft/core/types.ts";
+import type { FoundingRecord } from "../../src/raft/core/founding.ts";
+import type { Change, Checkpoint, SnapshotMark } from "../../src/raft/storage/log/format.ts";
+import { decodeEntries, EntryHeads } from "../../src/raft/codec/log-entries.ts";
 
 /** The effect of a record on the durable entries. */
 export interface DurableChange {

@@ -11,9 +11,9 @@
 
 import type { Damage } from "../engine/trace.ts";
 import type { DamageKind, DamagedRecords } from "../schedule/action.ts";
-import { MAX_CHUNK_BYTES } from "../../src/interfaces/storage.ts";
-import { bodyIn } from "../../src/codec/blocks.ts";
-import type { SnapshotMark } from "../../src/storage/log/format.ts";
+import { MAX_CHUNK_BYTES } from "../../src/raft/interfaces/storage.ts";
+import { bodyIn } from "../../src/raft/codec/blocks.ts";
+import type { SnapshotMark } from "../../src/raft/storage/log/format.ts";
 import type { MayDamage } from "./disk.ts";
 import { DurableLog } from "./durable-log.ts";
 import type { DurableRecord } from "./durable-log.ts";

@@ -8,8 +8,8 @@
  */
 
 import type { Damage } from "../engine/trace.ts";
-import { RaftError } from "../../src/errors.ts";
-import type { LogFile, LogFolder } from "../../src/storage/log/folder.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { LogFile, LogFolder } from "../../src/raft/storage/log/folder.ts";
 import type { Device, DiskFailure, WriteKind } from "./device.ts";
 import type { MayDamage, SimDisk } from "./disk.ts";
 import { DurableLog, isSegment } from "./durable-log.ts";

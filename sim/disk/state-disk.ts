@@ -3,10 +3,10 @@
  * the same device as the log, so a slow, full or failing disk affects both.
  */
 
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import type { TableChange, TableStore } from "../../src/tables/records.ts";
-import { arrayFrom, decode } from "../../src/codec/msgpack.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import type { TableChange, TableStore } from "../../src/raft/tables/records.ts";
+import { arrayFrom, decode } from "../../src/raft/codec/msgpack.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { Device } from "./device.ts";
 import { TableRecords } from "./table-records.ts";

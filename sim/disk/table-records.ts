@@ -1,8 +1,8 @@
 /** The records of a simulated database, with all states to which a crash can return. */
 
-import { entriesIn, newLayer } from "../../src/tables/memory.ts";
-import type { Layer } from "../../src/tables/memory.ts";
-import type { StoreKeys, TableChange, TableRecord } from "../../src/tables/records.ts";
+import { entriesIn, newLayer } from "../../src/raft/tables/memory.ts";
+import type { Layer } from "../../src/raft/tables/memory.ts";
+import type { StoreKeys, TableChange, TableRecord } from "../../src/raft/tables/records.ts";
 
 /** Small, so that a few records have several pages. */
 const PAGE_RECORDS = 3;

@@ -6,7 +6,7 @@
  * with the promises of the current event, as on a real machine.
  */
 
-import type { Clock, Timer } from "../../src/interfaces/clock.ts";
+import type { Clock, Timer } from "../../src/raft/interfaces/clock.ts";
 import { MILLION } from "../util/random.ts";
 import type { Rng } from "../util/random.ts";
 import { KIND } from "./scheduler.ts";

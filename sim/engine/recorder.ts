@@ -1,12 +1,12 @@
 /** Counts the events of a run and passes them to the listener. */
 
-import type { FoundingState } from "../../src/core/founding.ts";
-import type { RaftState } from "../../src/core/state.ts";
-import { isRaftError, messageOf } from "../../src/errors.ts";
+import type { FoundingState } from "../../src/raft/core/founding.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import { isRaftError, messageOf } from "../../src/raft/errors.ts";
 import type { Fault } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";
 import type { Scheduler } from "./scheduler.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 import type {
   ClientOperation,
   Damage,

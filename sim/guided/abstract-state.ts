@@ -4,9 +4,9 @@
  * details, nearly every run would reach a new state.
  */
 
-import { lastEntryId } from "../../src/core/log.ts";
-import { latest } from "../../src/core/membership.ts";
-import type { RaftState } from "../../src/core/state.ts";
+import { lastEntryId } from "../../src/raft/core/log.ts";
+import { latest } from "../../src/raft/core/membership.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
 import type { SimulationHooks } from "../cluster/outcome.ts";
 
 type State = Readonly<RaftState>;

@@ -3,7 +3,7 @@
  * executed. Commands are identified by their content, so the check is strictest if all values are unique.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import { isWrite } from "./history.ts";
 import type { Call, HistoryExpectation, Operation } from "./history.ts";
 

@@ -3,14 +3,14 @@
  * returns the same promises as the client.
  */
 
-import type { CallOptions, ReadOptions } from "../../src/client/options.ts";
-import { isRaftError } from "../../src/errors.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import type { KvRead } from "../../src/kv/client/calls.ts";
-import type { KvIncrement, KvRange, KvWrite } from "../../src/kv/client/keys.ts";
-import type { RangeOptions } from "../../src/kv/protocol/keys.ts";
-import type { VersionedValue } from "../../src/kv/protocol/results.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import type { CallOptions, ReadOptions } from "../../src/raft/client/options.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import type { KvRead } from "../../src/store/client/calls.ts";
+import type { KvIncrement, KvRange, KvWrite } from "../../src/store/client/keys.ts";
+import type { RangeOptions } from "../../src/store/protocol/keys.ts";
+import type { VersionedValue } from "../../src/store/protocol/results.ts";
+import type { KvValue } from "../../src/store/protocol/values.ts";
 import { isWrite } from "./history.ts";
 import type {
   Call,

@@ -5,7 +5,7 @@
  * Only operations that did not overlap and have the same client name are compared.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import { isWrite } from "./history.ts";
 import type { Operation } from "./history.ts";
 

@@ -1,11 +1,11 @@
 /** Simulates the key-value store with its own client, and with checks that know its semantics. */
 
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { ConnectionHandler } from "../../src/interfaces/transport.ts";
-import { FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
-import { storeOfBuild } from "../../src/kv/store.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { ConnectionHandler } from "../../src/raft/interfaces/transport.ts";
+import { FORMAT_VERSION } from "../../src/store/protocol/commands.ts";
+import { storeOfBuild } from "../../src/store/member/kv-store.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";

@@ -4,14 +4,14 @@
  * On request, writes also arrive late or lose their answers.
  */
 
-import { Calls } from "../../src/client/calls.ts";
-import type { Accept } from "../../src/client/calls.ts";
-import type { ClientOptions, ReadOptions } from "../../src/client/options.ts";
-import { RaftError } from "../../src/errors.ts";
-import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
-import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
+import { Calls } from "../../src/raft/client/calls.ts";
+import type { Accept } from "../../src/raft/client/calls.ts";
+import type { ClientOptions, ReadOptions } from "../../src/raft/client/options.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { STORE_NAME } from "../../src/store/protocol/commands.ts";
+import { machineQueryFrom } from "../../src/store/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
-import { pause } from "../../src/util/scope.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */
 const MAX_DELAY_MS = 400;

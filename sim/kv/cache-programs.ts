@@ -1,14 +1,14 @@
 /** Programs that follow keys: with a watch, with a cache, and as instances of a service that know each other. */
 
-import { isRaftError } from "../../src/errors.ts";
-import type { LogIndex } from "../../src/core/types.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
-import type { KvService } from "../../src/kv/client/registry.ts";
-import type { KvEvent } from "../../src/kv/client/watch.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { KvValue } from "../../src/store/protocol/values.ts";
+import type { KvService } from "../../src/store/client/registry.ts";
+import type { KvEvent } from "../../src/store/client/watch.ts";
 import { settle } from "./lock-programs.ts";
 import { broken, LEASE_TTL_MS, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
-import { pause, Scope } from "../../src/util/scope.ts";
+import { pause, Scope } from "../../src/raft/util/scope.ts";
 
 const CACHED = "cached/";
 const SERVICE = "api";

@@ -1,7 +1,7 @@
 /** All checks that depend on the key-value store. */
 
 import type { ApplicationChecks, AppliedBatch } from "../safety/application-checks.ts";
-import type { LogIndex } from "../../src/core/types.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { checkWitness } from "../history/witness.ts";

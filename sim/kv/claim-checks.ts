@@ -3,9 +3,9 @@
  * sent. S35: two handlers of one key never overlap while both workers have their leases.
  */
 
-import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { KvStore } from "../../src/kv/store.ts";
-import type { MachineAnswer, MachineQuery } from "../../src/kv/protocol/queries.ts";
+import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
+import type { KvStore } from "../../src/store/member/kv-store.ts";
+import type { MachineAnswer, MachineQuery } from "../../src/store/protocol/queries.ts";
 import type { ApplicationMember } from "../cluster/application.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";

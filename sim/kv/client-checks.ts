@@ -4,7 +4,7 @@
  * the store that follows a watch equals the model, too. S34: transfers between accounts keep the total.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";

@@ -1,9 +1,9 @@
 /** Connects clients of the store, each in a simulated process of its own. */
 
-import type { ClientOptions } from "../../src/client/options.ts";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import type { Caller, ClientLink } from "../../src/interfaces/transport.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import type { ClientOptions } from "../../src/raft/client/options.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import type { Caller, ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { Actor } from "../engine/scheduler.ts";

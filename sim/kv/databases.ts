@@ -3,9 +3,9 @@
  * without an answer, or arrive long after its caller has given up or died.
  */
 
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { TwoPhaseSource } from "../../src/kv/client/two-phase/source.ts";
-import { pause } from "../../src/util/scope.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { TwoPhaseSource } from "../../src/store/two-phase/source.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Scheduler } from "../engine/scheduler.ts";
 import type { Rng } from "../util/random.ts";

@@ -1,11 +1,11 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import { decodeCommand, senderOf, stampOf } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand, Sender } from "../../src/kv/protocol/commands.ts";
-import type { Caller } from "../../src/interfaces/transport.ts";
-import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
-import type { SessionCommand } from "../../src/protocol/sessions.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import { decodeCommand, senderOf, stampOf } from "../../src/store/protocol/commands.ts";
+import type { KvCommand, Sender } from "../../src/store/protocol/commands.ts";
+import type { Caller } from "../../src/raft/interfaces/transport.ts";
+import { decodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import type { SessionCommand } from "../../src/raft/protocol/sessions.ts";
 import type { GoldenLog } from "../safety/ghost.ts";
 
 /** The roles of hostile clients. The keys of their sessions are 1, 2 and 3. All other clients have random keys, and the role of a member. */

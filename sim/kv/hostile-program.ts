@@ -3,25 +3,30 @@
  * refuse most of them. S53: a request that its role may not send fails. L16: each request gets an answer or a clear error.
  */
 
-import { encode } from "../../src/codec/msgpack.ts";
-import type { LogIndex } from "../../src/core/types.ts";
-import type { Caller } from "../../src/interfaces/transport.ts";
-import { decodeCommand, encodeCommand, senderOf, stampOf } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { AnswerOfLeases } from "../../src/kv/protocol/leases.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
-import type { Machine } from "../../src/kv/protocol/machines.ts";
-import type { KvValue } from "../../src/kv/protocol/values.ts";
+import { encode } from "../../src/raft/codec/msgpack.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { Caller } from "../../src/raft/interfaces/transport.ts";
+import {
+  decodeCommand,
+  encodeCommand,
+  senderOf,
+  stampOf,
+} from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { AnswerOfLeases } from "../../src/store/protocol/leases.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
+import type { Machine } from "../../src/store/protocol/machines.ts";
+import type { KvValue } from "../../src/store/protocol/values.ts";
 import {
   decodeRequests,
   encodeMemberRequest,
   encodeRequests,
-} from "../../src/protocol/requests.ts";
-import type { RequestBody } from "../../src/protocol/requests.ts";
-import { decodeResponses } from "../../src/protocol/responses.ts";
-import type { ClientResponse } from "../../src/protocol/responses.ts";
-import type { SessionReference } from "../../src/protocol/sessions.ts";
-import { pause, Scope } from "../../src/util/scope.ts";
+} from "../../src/raft/protocol/requests.ts";
+import type { RequestBody } from "../../src/raft/protocol/requests.ts";
+import { decodeResponses } from "../../src/raft/protocol/responses.ts";
+import type { ClientResponse } from "../../src/raft/protocol/responses.ts";
+import type { SessionReference } from "../../src/raft/protocol/sessions.ts";
+import { pause, Scope } from "../../src/raft/util/scope.ts";
 import { HOSTILE_CALLERS } from "./decoded-commands.ts";
 import { oddCommand, oddQuery } from "./odd-requests.ts";
 import type { Material } from "./odd-requests.ts";

@@ -4,7 +4,7 @@
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
 
-import type { StoredValue } from "../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../src/store/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { partsOf } from "./decoded-commands.ts";
 import { indexIn } from "./exactly-once.ts";

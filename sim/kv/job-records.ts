@@ -1,6 +1,6 @@
 /** The records of queues that a snapshot must contain, by table and key. Properties that the model does not have are left out. */
 
-import { compareText } from "../../src/codec/text.ts";
+import { compareText } from "../../src/raft/codec/text.ts";
 import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
 
 type Records = ReadonlyMap<string, object>;

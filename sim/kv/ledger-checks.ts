@@ -7,8 +7,8 @@
  * that of this run, and a rejected call has no effect.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import { fromStored } from "../../src/kv/protocol/values.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import { fromStored } from "../../src/store/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { CELL_PREFIX, CELLS, hasEffect, labelOf, LEDGER_QUEUE, RECEIPT_KEY } from "./ledger.ts";

@@ -1,7 +1,7 @@
 /** Programs that call the commands and queries of the machine in `ledger.ts`, next to plain writes and reads of the same keys. */
 
-import type { RaftError } from "../../src/errors.ts";
-import { pause } from "../../src/util/scope.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import type { Rng } from "../util/random.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./ledger.ts";
 import type { Change, Plan, Run } from "./ledger.ts";

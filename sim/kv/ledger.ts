@@ -5,17 +5,17 @@
 
 /* oxlint-disable no-restricted-globals, no-restricted-properties -- commands use `Date` and `Math.random`, which the simulation replaces */
 
-import { rejection } from "../../src/errors.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
+import { rejection } from "../../src/raft/errors.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
 import type {
   CommandContext,
   Machine,
   QueryContext,
   TableDefinition,
-} from "../../src/kv/protocol/machines.ts";
-import type { KvStoreOptions } from "../../src/kv/store.ts";
-import { pause } from "../../src/util/scope.ts";
+} from "../../src/store/protocol/machines.ts";
+import type { KvStoreOptions } from "../../src/store/member/kv-store.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import { Rng } from "../util/random.ts";
 
 export const LEDGER_PREFIX = "ledger/";

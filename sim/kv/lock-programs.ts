@@ -1,11 +1,11 @@
 /** Programs that compete for locks, for the permits of a semaphore, and in an election. */
 
-import { isRaftError } from "../../src/errors.ts";
-import { LockHandle } from "../../src/kv/client/locks.ts";
-import type { HeldLock, KvLock } from "../../src/kv/client/locks.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import { LockHandle } from "../../src/store/client/locks.ts";
+import type { HeldLock, KvLock } from "../../src/store/client/locks.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, LOCK, says } from "./process.ts";
 import type { Holding, Process, Step } from "./process.ts";
-import { pause, Scope } from "../../src/util/scope.ts";
+import { pause, Scope } from "../../src/raft/util/scope.ts";
 
 /** A lock, and the rules for its holders. */
 type Claim = Omit<Holding, "token" | "leases">;

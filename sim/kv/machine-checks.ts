@@ -3,8 +3,8 @@
  * state at its index, including the client sessions.
  */
 
-import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
+import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
+import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import { goldenCommand } from "./to-history.ts";
 import { deepEqual } from "../util/deep-equal.ts";

@@ -3,9 +3,9 @@
  * decoding of commands.
  */
 
-import type { Entry, LogIndex } from "../../src/core/types.ts";
-import { roughSizeOf } from "../../src/protocol/responses.ts";
-import type { NumberedCommand } from "../../src/protocol/sessions.ts";
+import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
+import { roughSizeOf } from "../../src/raft/protocol/responses.ts";
+import type { NumberedCommand } from "../../src/raft/protocol/sessions.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 

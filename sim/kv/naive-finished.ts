@@ -1,12 +1,12 @@
 /** A simple model of the finished jobs that queues keep: one array, the oldest first. */
 
-import type { Moment } from "../../src/kv/machine/moment.ts";
+import type { Moment } from "../../src/store/state/moment.ts";
 import type {
   FinishedState,
   JobStatus,
   QueueSettings,
   SagaPosition,
-} from "../../src/kv/protocol/jobs.ts";
+} from "../../src/store/protocol/jobs.ts";
 
 type Named = { readonly queue: string; readonly id: string };
 type Shown = Named &

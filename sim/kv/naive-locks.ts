@@ -1,9 +1,9 @@
 /** A simple but slow model of leases and locks: arrays, which each command searches from the beginning. */
 
-import type { Sender } from "../../src/kv/protocol/commands.ts";
-import type { GrantLeaseCommand } from "../../src/kv/protocol/leases.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../../src/kv/protocol/locks.ts";
-import type { Moment } from "../../src/kv/machine/moment.ts";
+import type { Sender } from "../../src/store/protocol/commands.ts";
+import type { GrantLeaseCommand } from "../../src/store/protocol/leases.ts";
+import type { AcquireCommand, RequestId, RequestState } from "../../src/store/protocol/locks.ts";
+import type { Moment } from "../../src/store/state/moment.ts";
 
 interface NaiveLease {
   readonly id: number;

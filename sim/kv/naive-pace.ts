@@ -1,8 +1,8 @@
 /** The part of the model of queues that decides which job starts next, and when. */
 
-import { PRIORITIES } from "../../src/kv/protocol/job-operations.ts";
-import type { JobPriority } from "../../src/kv/protocol/job-operations.ts";
-import type { QueueSettings } from "../../src/kv/protocol/jobs.ts";
+import { PRIORITIES } from "../../src/store/protocol/job-operations.ts";
+import type { JobPriority } from "../../src/store/protocol/job-operations.ts";
+import type { QueueSettings } from "../../src/store/protocol/jobs.ts";
 
 type RateLimit = QueueSettings["rateLimit"];
 

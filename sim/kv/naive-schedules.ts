@@ -1,12 +1,12 @@
 /** A simple model of schedules. It carries out the leader's decisions, and remembers which jobs they have added. */
 
-import type { LogIndex } from "../../src/core/types.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import type {
   ScheduleSettings,
   ScheduleStep,
   SetScheduleCommand,
-} from "../../src/kv/protocol/schedules.ts";
-import type { Moment } from "../../src/kv/machine/moment.ts";
+} from "../../src/store/protocol/schedules.ts";
+import type { Moment } from "../../src/store/state/moment.ts";
 import type { NaiveJobs } from "./naive-jobs.ts";
 
 /** An occurrence that has added a job, in milliseconds since 1970. */

@@ -1,23 +1,23 @@
 /**
- * Commands and queries that are well-formed but odd. They are made from the declarations in `src/kv/protocol`, so a new command needs no code
+ * Commands and queries that are well-formed but odd. They are made from the declarations in `src/store/protocol`, so a new command needs no code
  * here. Their keys and names are those of random commands, or ones that no other client uses: every application may change all keys and queues.
  */
 
-import { pack, variants } from "../../src/codec/rules.ts";
-import type { LogIndex } from "../../src/core/types.ts";
+import { pack, variants } from "../../src/raft/codec/rules.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
 import {
   attributed,
   commands,
   encodeCommand,
   encodeJobPack,
   stamped,
-} from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { commandIn } from "../../src/kv/protocol/declarations.ts";
-import type { WorkerId } from "../../src/kv/protocol/jobs.ts";
-import { queries } from "../../src/kv/protocol/queries.ts";
-import { isObject } from "../../src/util/check-options.ts";
-import type { Rule, Rules } from "../../src/util/check-options.ts";
+} from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import { commandIn } from "../../src/store/protocol/declarations.ts";
+import type { WorkerId } from "../../src/store/protocol/jobs.ts";
+import { queries } from "../../src/store/protocol/queries.ts";
+import { isObject } from "../../src/raft/util/check-options.ts";
+import type { Rule, Rules } from "../../src/raft/util/check-options.ts";
 import type { Rng } from "../util/random.ts";
 import { encodeOddly, junk, reshaped, withInvalidText } from "./odd-encoding.ts";
 import { randomCommand } from "./random-command.ts";

@@ -1,7 +1,7 @@
 /** Calls of the store's clients and their results. */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult } from "../../src/kv/protocol/commands.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { KvCommand, KvResult } from "../../src/store/protocol/commands.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import type { OperationType } from "../schedule/schedule.ts";
 import type { Step } from "./process.ts";

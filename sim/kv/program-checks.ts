@@ -4,8 +4,8 @@
  * told. L12: a program that has released everything owns nothing.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { StoredValue } from "../../src/kv/protocol/values.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { StoredValue } from "../../src/store/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";

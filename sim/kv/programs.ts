@@ -1,8 +1,8 @@
 /** Programs of clients. Each one uses a feature of the store as an application does, with several calls. */
 
-import { isRaftError } from "../../src/errors.ts";
-import type { Expectation } from "../../src/kv/protocol/keys.ts";
-import type { TransactionClient } from "../../src/kv/client/transactions.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { Expectation } from "../../src/store/protocol/keys.ts";
+import type { TransactionClient } from "../../src/store/client/transactions.ts";
 import type { ProgramType } from "../schedule/schedule.ts";
 import { cache, register, watch } from "./cache-programs.ts";
 import { hostile } from "./hostile-program.ts";
@@ -12,7 +12,7 @@ import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 import { twoPhase } from "./two-phase-program.ts";
 import { work } from "./worker-program.ts";
-import { pause } from "../../src/util/scope.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 
 /** Each step is an operation of its own. */
 type Program = (process: Process) => AsyncGenerator<Step, Step>;

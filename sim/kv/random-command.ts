@@ -3,14 +3,14 @@
  * so that their commands affect each other.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
-import { PRIORITIES } from "../../src/kv/protocol/job-operations.ts";
-import type { JobOperation } from "../../src/kv/protocol/job-operations.ts";
-import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
-import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
-import { toStored } from "../../src/kv/protocol/values.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { JobEnd, WorkerId } from "../../src/store/protocol/jobs.ts";
+import { PRIORITIES } from "../../src/store/protocol/job-operations.ts";
+import type { JobOperation } from "../../src/store/protocol/job-operations.ts";
+import type { Expectation, KvOperation } from "../../src/store/protocol/keys.ts";
+import type { TransactionOperation } from "../../src/store/protocol/transactions.ts";
+import { toStored } from "../../src/store/protocol/values.ts";
 import { EARLIEST_MS } from "../engine/wall-clock.ts";
 import type { Rng } from "../util/random.ts";
 

@@ -4,9 +4,9 @@
  * compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
-import { pause } from "../../src/util/scope.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Rng } from "../util/random.ts";
 import { partsOf } from "./decoded-commands.ts";

@@ -3,8 +3,8 @@
  * relies neither on the name that the leader has put into the log nor on the fields of commands.
  */
 
-import type { Entry, LogIndex } from "../../src/core/types.ts";
-import type { Caller } from "../../src/interfaces/transport.ts";
+import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
+import type { Caller } from "../../src/raft/interfaces/transport.ts";
 import type { StoreModel } from "./store-model.ts";
 
 /**

@@ -3,7 +3,7 @@
  * the leader's wall clock, which jumps.
  */
 
-import type { ScheduleSettings } from "../../src/kv/protocol/schedules.ts";
+import type { ScheduleSettings } from "../../src/store/protocol/schedules.ts";
 import { momentText } from "./naive-schedules.ts";
 import type { NaiveSchedule } from "./naive-schedules.ts";
 import { PERIODS } from "./random-command.ts";

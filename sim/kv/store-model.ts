@@ -3,27 +3,27 @@
  * beginning. It shares no code with the store.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { KvCommand, KvResult, Sender } from "../../src/kv/protocol/commands.ts";
-import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/kv/protocol/jobs.ts";
-import type { Expectation, KvOperation } from "../../src/kv/protocol/keys.ts";
-import { readOf } from "../../src/kv/protocol/machine-calls.ts";
-import type { CallResult } from "../../src/kv/protocol/machine-calls.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { KvCommand, KvResult, Sender } from "../../src/store/protocol/commands.ts";
+import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/store/protocol/jobs.ts";
+import type { Expectation, KvOperation } from "../../src/store/protocol/keys.ts";
+import { readOf } from "../../src/store/protocol/machine-calls.ts";
+import type { CallResult } from "../../src/store/protocol/machine-calls.ts";
 import type {
   KvOperationResult,
   TransactionResult,
   OperationResult,
   VersionedValue,
-} from "../../src/kv/protocol/results.ts";
+} from "../../src/store/protocol/results.ts";
 import type {
   TransactionCommand,
   TransactionOperation,
-} from "../../src/kv/protocol/transactions.ts";
-import { refusalOf } from "../../src/kv/machine/transactions.ts";
-import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
-import type { KvValue, StoredValue } from "../../src/kv/protocol/values.ts";
-import type { Moment } from "../../src/kv/machine/moment.ts";
-import { isObject } from "../../src/util/check-options.ts";
+} from "../../src/store/protocol/transactions.ts";
+import { refusalOf } from "../../src/store/state/transactions.ts";
+import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../src/store/protocol/values.ts";
+import type { KvValue, StoredValue } from "../../src/store/protocol/values.ts";
+import type { Moment } from "../../src/store/state/moment.ts";
+import { isObject } from "../../src/raft/util/check-options.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { NaiveJobs } from "./naive-jobs.ts";

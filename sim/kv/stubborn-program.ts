@@ -3,9 +3,9 @@
  * their signal for less than `graceMs`. Meanwhile their jobs time out, and are cancelled or deleted.
  */
 
-import type { JobHandler } from "../../src/kv/client/jobs/attempt.ts";
-import type { KvQueue } from "../../src/kv/client/jobs/queue.ts";
-import { pause } from "../../src/util/scope.ts";
+import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../src/store/client/jobs/queue.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import { broken, LEASE_TTL_MS, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 

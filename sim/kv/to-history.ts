@@ -1,8 +1,8 @@
 /** Converts the operations of a run and the executed commands to the format of the history checkers. */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { StoredValue } from "../../src/kv/protocol/values.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { StoredValue } from "../../src/store/protocol/values.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../history/history.ts";
 import { LEDGER_PREFIX } from "./ledger.ts";

@@ -1,12 +1,13 @@
 /** Programs that change the databases of `databases.ts` with two-phase commit, and recover what other processes have left behind. */
 
-import { isRaftError } from "../../src/errors.ts";
-import type { KvTwoPhase, TwoPhaseTransaction } from "../../src/kv/client/two-phase/coordinator.ts";
-import { pause, Scope } from "../../src/util/scope.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { KvTwoPhase, TwoPhaseTransaction } from "../../src/store/two-phase/coordinator.ts";
+import { pause, Scope } from "../../src/raft/util/scope.ts";
 import { DATABASES, MAX_LATE_MS } from "./databases.ts";
 import type { Caller, Order } from "./databases.ts";
 import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
+import { listTwoPhase, twoPhase as coordinator } from "../../src/store/two-phase/index.ts";
 
 /** Time in milliseconds in which recovery must finish everything after the faults. */
 const RECOVERED_WITHIN_MS = 20_000;
@@ -45,7 +46,7 @@ export async function recoverAll(process: Process): Promise<Step> {
   const { store, clock, databases } = process;
   const scope = new Scope(clock).endAfter(RECOVERED_WITHIN_MS);
   const recovery = ordersOf(process, DATABASES).recover({ signal: scope.signal, intervalMs: 1000 });
-  while (!scope.hasEnded && !(databases.isIdle && (await store.listTwoPhase()).length === 0))
+  while (!scope.hasEnded && !(databases.isIdle && (await listTwoPhase(store)).length === 0))
     await scope.sleep(200);
   scope.end();
   scope.dispose();
@@ -109,7 +110,7 @@ function ordersOf(
   const onGivenUp = (left: Order): void => note(about(left, `gives up ${left.id}`, "given-up"));
   const caller = { clock, rng, ending, survives, onChange, onGivenUp };
   const sources = names.map((name) => [name, databases.connect(name, caller)] as const);
-  return store.twoPhase("orders", Object.fromEntries(sources));
+  return coordinator(store, "orders", Object.fromEntries(sources));
 }
 
 function about(subject: Order, text: string, type: "changed" | "given-up" = "changed"): Step {

@@ -3,8 +3,8 @@
  * S47: with correct clocks, no linearizable read returns a key after its lifetime. S48: one wrong clock changes no schedule and ends no key.
  */
 
-import type { LogIndex } from "../../src/core/types.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import { correctMs } from "../engine/wall-clock.ts";
 import type { SteadyClocks } from "../engine/wall-clock.ts";
 import type { ActionType } from "../schedule/action.ts";

@@ -3,16 +3,16 @@
  * effects of each job show whether it was done exactly once.
  */
 
-import type { JobHandler, KvJob } from "../../src/kv/client/jobs/attempt.ts";
-import { saga } from "../../src/kv/client/jobs/saga.ts";
-import type { SagaStep } from "../../src/kv/client/jobs/saga.ts";
+import type { JobHandler, KvJob } from "../../src/store/client/jobs/attempt.ts";
+import { saga } from "../../src/store/client/jobs/saga.ts";
+import type { SagaStep } from "../../src/store/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
 import { periodOf } from "./schedule-checks.ts";
 import { workStubbornly } from "./stubborn-program.ts";
-import { pause } from "../../src/util/scope.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 
 /** Time limit of each call in milliseconds. */
 const CALL_MS = 2000;

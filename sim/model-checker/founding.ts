@@ -1,11 +1,11 @@
 /**
- * Explores the protocol that founds a cluster (`src/core/founding.ts`): every order of messages, writes, crashes, lost
+ * Explores the protocol that founds a cluster (`src/raft/core/founding.ts`): every order of messages, writes, crashes, lost
  * disks and restarts with another list. Every state that a member has ever sent can arrive at any time and any number of
  * times.
  */
 
-import { hear, nameOf, nextStep, recorded, startFounding } from "../../src/core/founding.ts";
-import type { Founding, FoundingState, FoundingStep } from "../../src/core/founding.ts";
+import { hear, nameOf, nextStep, recorded, startFounding } from "../../src/raft/core/founding.ts";
+import type { Founding, FoundingState, FoundingStep } from "../../src/raft/core/founding.ts";
 import { Violation } from "./violation.ts";
 
 export interface FoundingSetup {

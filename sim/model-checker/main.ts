@@ -4,7 +4,7 @@
  */
 
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 import { parseInteger } from "../util/parse-integer.ts";
 import { explore } from "./explore.ts";
 import type { Exploration } from "./explore.ts";

@@ -12,7 +12,7 @@ import type {
   Member,
   NodeId,
   Term,
-} from "../../src/core/types.ts";
+} from "../../src/raft/core/types.ts";
 import { canDisagree } from "../safety/configuration.ts";
 import { idText, isQuorum, sameEntry } from "../safety/ghost.ts";
 import type { Disk } from "./disk.ts";

@@ -39,12 +39,12 @@ export interface Mutant {
 /** Removes the assertions of the core and the storage, to test what the simulator's checks find without them. */
 export const WITHOUT_ASSERTIONS: readonly Change[] = [
   {
-    file: "src/core/assert.ts",
+    file: "src/raft/core/assert.ts",
     find: "  if (!condition) throw new InvariantViolation(rule, oldCopy);",
     replace: "",
   },
   {
-    file: "src/storage/checks.ts",
+    file: "src/raft/storage/checks.ts",
     find: '  if (!condition) throw new RaftError("RAFT_INTERNAL", `the storage was misused: ${message}`);',
     replace: "",
   },

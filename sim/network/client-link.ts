@@ -4,8 +4,12 @@
  * A node that passes a client on to the leader has such a connection, too, which hangs if the link between the two nodes is cut.
  */
 
-import { RaftError } from "../../src/errors.ts";
-import type { ClientLink, Connection, ConnectionHandler } from "../../src/interfaces/transport.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type {
+  ClientLink,
+  Connection,
+  ConnectionHandler,
+} from "../../src/raft/interfaces/transport.ts";
 import type { Relay, SimNetwork } from "./network.ts";
 import { Rng } from "../util/random.ts";
 import { digestOf } from "../util/rolling-hash.ts";

@@ -4,10 +4,10 @@
  * the real transports, a receiver accepts messages only from members that it has admitted.
  */
 
-import type { NodeId } from "../../src/core/types.ts";
-import { RaftError } from "../../src/errors.ts";
-import { decodeMessage, encodeMessage } from "../../src/transport/messages.ts";
-import { nameIn } from "../../src/transport/peers.ts";
+import type { NodeId } from "../../src/raft/core/types.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { decodeMessage, encodeMessage } from "../../src/raft/transport/messages.ts";
+import { nameIn } from "../../src/raft/transport/peers.ts";
 import type {
   Connection,
   Peer,
@@ -16,7 +16,7 @@ import type {
   Transport,
   TransportContext,
   TransportHandler,
-} from "../../src/interfaces/transport.ts";
+} from "../../src/raft/interfaces/transport.ts";
 import { Link } from "./link.ts";
 import type { LinkQuality, Stream } from "./link.ts";
 import { Rng } from "../util/random.ts";

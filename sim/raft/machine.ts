@@ -3,8 +3,8 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import type { Tables, ValueCodec } from "../../src/interfaces/tables.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import type { Tables, ValueCodec } from "../../src/raft/interfaces/tables.ts";
 import { digestOf } from "../util/rolling-hash.ts";
 
 /** Minimum size of a command that the state keeps. */

@@ -1,8 +1,8 @@
 /** Calls `propose` and `read` of the nodes directly, without connections, sessions and retries. Each command has the id of its call. */
 
-import { isRaftError } from "../../src/errors.ts";
-import type { RaftNode } from "../../src/node/node.ts";
-import type { Consistency } from "../../src/node/reads.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import type { RaftNode } from "../../src/raft/node/node.ts";
+import type { Consistency } from "../../src/raft/node/reads.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { codeOf } from "../engine/recorder.ts";
 import { KIND } from "../engine/scheduler.ts";

@@ -3,7 +3,7 @@
  * index.
  */
 
-import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
+import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 
 /** Whether these commands were committed. If not, reports a violation. */

@@ -4,9 +4,9 @@
  * on the node's own clock. A long pause between two turns proves nothing, so the measurement starts again after it.
  */
 
-import type { RaftState } from "../../src/core/state.ts";
-import type { NodeId, Term } from "../../src/core/types.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import type { NodeId, Term } from "../../src/raft/core/types.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 import { configurationIn, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 

@@ -12,9 +12,9 @@ import type {
   Member,
   NodeId,
   Term,
-} from "../../src/core/types.ts";
-import type { RaftState } from "../../src/core/state.ts";
-import type { MemberChange } from "../../src/interfaces/members.ts";
+} from "../../src/raft/core/types.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import type { MemberChange } from "../../src/raft/interfaces/members.ts";
 import type { DurableState } from "../disk/durable-state.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 

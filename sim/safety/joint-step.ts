@@ -3,9 +3,9 @@
  * could stop a cluster whose old voters can go on. Time is measured on the leader's own clock.
  */
 
-import type { RaftState } from "../../src/core/state.ts";
-import type { NodeId, Term } from "../../src/core/types.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import type { NodeId, Term } from "../../src/raft/core/types.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 import { configurationIn, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 

@@ -3,9 +3,9 @@
  * first entry object that is already known.
  */
 
-import { termAt } from "../../src/core/log.ts";
-import type { Log } from "../../src/core/log.ts";
-import type { Entry, LogIndex, Term } from "../../src/core/types.ts";
+import { termAt } from "../../src/raft/core/log.ts";
+import type { Log } from "../../src/raft/core/log.ts";
+import type { Entry, LogIndex, Term } from "../../src/raft/core/types.ts";
 
 export interface LogChange {
   /** New entries in ascending order. */

@@ -5,15 +5,15 @@
  * The checks compute the expected members without the code under test.
  */
 
-import { nameOf } from "../../src/core/founding.ts";
+import { nameOf } from "../../src/raft/core/founding.ts";
 import type {
   Configuration,
   ConfigurationEntry,
   Member,
   MembershipChange,
   NodeId,
-} from "../../src/core/types.ts";
-import type { MemberChange, MembersChanged } from "../../src/interfaces/members.ts";
+} from "../../src/raft/core/types.ts";
+import type { MemberChange, MembersChanged } from "../../src/raft/interfaces/members.ts";
 import { idText } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 

@@ -9,9 +9,9 @@
  * The checks read the disks and the memory of the ghost, without the code under test.
  */
 
-import { nameOf } from "../../src/core/founding.ts";
-import type { Configuration, Entry, EntryId, LogIndex, NodeId } from "../../src/core/types.ts";
-import type { CapturedState } from "../../src/interfaces/state-machine.ts";
+import { nameOf } from "../../src/raft/core/founding.ts";
+import type { Configuration, Entry, EntryId, LogIndex, NodeId } from "../../src/raft/core/types.ts";
+import type { CapturedState } from "../../src/raft/interfaces/state-machine.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";

@@ -1,6 +1,6 @@
 /** The actions of faults: what happens to which nodes. */
 
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 
 /**
  * A node, resolved when the fault happens: a fixed node, the trigger's subject, the leader of the highest term, or the

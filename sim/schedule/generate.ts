@@ -4,8 +4,8 @@
  * give the same schedule, on every JavaScript engine.
  */
 
-import type { NodeLimits, SnapshotPolicy } from "../../src/node/options.ts";
-import { MAX_CHUNK_BYTES } from "../../src/interfaces/storage.ts";
+import type { NodeLimits, SnapshotPolicy } from "../../src/raft/node/options.ts";
+import { MAX_CHUNK_BYTES } from "../../src/raft/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";

@@ -1,7 +1,7 @@
 /** Loads a schedule from a file, which a run has written and a person may have edited. */
 
 import { readFileSync } from "node:fs";
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 import { generate } from "./generate.ts";
 import { MEMBER_EVENTS, OPERATION_TYPES, TRIGGER_EVENTS } from "./schedule.ts";
 import type { Schedule } from "./schedule.ts";

@@ -15,7 +15,7 @@ import type {
   NodeLimits,
   RaftTuning,
   SnapshotPolicy,
-} from "../../src/node/options.ts";
+} from "../../src/raft/node/options.ts";
 import type { Action } from "./action.ts";
 
 export interface Schedule {

@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { messageOf } from "../../src/errors.ts";
+import { messageOf } from "../../src/raft/errors.ts";
 
 /** Throws if the file of the option `--option` cannot be written. Creates an empty file if it does not exist. */
 export function mustBeWritable(option: string, file: string | undefined): void {

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import { KvClient } from "../../dist/src/kv/index.js";
+import { connect } from "../../dist/src/index.js";
 
 const JOB_INTERVAL_MS = 1000;
 
@@ -12,7 +12,7 @@ const JOB_INTERVAL_MS = 1000;
 const THINKING_MS = 100;
 
 const { application, server, ttlMs, endpoints } = JSON.parse(process.argv[2]);
-const client = KvClient.connect({ endpoints, leaseTtlMs: ttlMs });
+const client = connect({ endpoints, leaseTtlMs: ttlMs });
 const stopping = new AbortController();
 const { signal } = stopping;
 process.on("disconnect", () => stopping.abort());

@@ -7,8 +7,8 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import type { LocalCluster } from "../../src/cli/local-cluster/cluster.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import type { LocalCluster } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { quorate, runningCluster, temporaryFolder, TIMING } from "../cli/support.ts";
 import { seededRandom } from "../support/random.ts";
 import { Applications } from "./applications.ts";

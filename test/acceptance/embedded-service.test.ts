@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, table } from "../../src/index.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import { freePorts, PATIENCE_MS, temporaryFolder } from "../cli/support.ts";
 import { ask, IDS, memberEnvironment, Project } from "../support/example.ts";
 import type { Environment, Running } from "../support/example.ts";

@@ -2,7 +2,7 @@
 
 import type { RequestListener } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 
 /** One service for each effect of an order. Each has a queue with the same name. */
 export const SERVICES = ["mail", "invoice", "stock"] as const;

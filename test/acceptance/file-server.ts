@@ -4,7 +4,7 @@ import { EventEmitter, once } from "node:events";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import type { RequestListener } from "node:http";
 import { join } from "node:path";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 
 /** `GET` reads, `POST` appends a line, and `PUT` replaces the content. */
 export type Method = "GET" | "POST" | "PUT";

@@ -11,13 +11,13 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { decode } from "../../src/codec/msgpack.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { JobEnd } from "../../src/kv/protocol/jobs.ts";
-import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
-import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
-import { encodeMemberRequest } from "../../src/protocol/requests.ts";
-import { LevelTableStore } from "../../src/tables/level.ts";
+import { decode } from "../../src/raft/codec/msgpack.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { JobEnd } from "../../src/store/protocol/jobs.ts";
+import type { MachineQuery } from "../../src/store/protocol/queries.ts";
+import type { TransactionOperation } from "../../src/store/protocol/transactions.ts";
+import { encodeMemberRequest } from "../../src/raft/protocol/requests.ts";
+import { LevelTableStore } from "../../src/raft/tables/level.ts";
 import {
   wrongKeys,
   fullWindows,

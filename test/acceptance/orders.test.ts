@@ -7,10 +7,10 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import type { KvJob } from "../../src/kv/client/jobs/attempt.ts";
-import type { KvCache } from "../../src/kv/client/cache.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import type { KvJob } from "../../src/store/client/jobs/attempt.ts";
+import type { KvCache } from "../../src/store/client/cache.ts";
 import { runningCluster, temporaryFolder, TIMING } from "../cli/support.ts";
 import { seededRandom } from "../support/random.ts";
 import { Applications } from "./applications.ts";

@@ -4,10 +4,10 @@
  */
 
 import { subscribe } from "node:diagnostics_channel";
-import { KvClient } from "../../dist/src/kv/index.js";
+import { connect } from "../../dist/src/index.js";
 
 const { application, server, ttlMs, endpoints, concurrency } = JSON.parse(process.argv[2]);
-const client = KvClient.connect({ endpoints, leaseTtlMs: ttlMs });
+const client = connect({ endpoints, leaseTtlMs: ttlMs });
 const stopping = new AbortController();
 const { signal } = stopping;
 process.on("disconnect", () => stopping.abort());

@@ -9,11 +9,10 @@ import {
   Survivor,
   verifyLog,
   writeBackup,
-} from "../../src/admin/index.ts";
-import { MemberClient, RaftClient, withClients } from "../../src/client/index.ts";
-import { jsonCommand, jsonState, RaftNode } from "../../src/index.ts";
-import { fileStorage } from "../../src/storage/index.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+} from "../../src/tools/admin/index.ts";
+import { MemberClient, RaftClient, withClients } from "../../src/raft/client/index.ts";
+import { fileStorage, jsonCommand, jsonState, RaftNode } from "../../src/raft/index.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 
 const IDENTITY = { clusterId: "quorate", id: "n1", stateMachine: "counter" };

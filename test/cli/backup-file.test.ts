@@ -5,13 +5,13 @@ import { existsSync, watch } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
-import { readBackup, writeBackup } from "../../src/storage/backup-file.ts";
-import type { Backup } from "../../src/interfaces/state-machine.ts";
-import { run } from "../../src/cli/run.ts";
-import { withClients } from "../../src/client/index.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { readBackup, writeBackup } from "../../src/raft/storage/backup-file.ts";
+import type { Backup } from "../../src/raft/interfaces/state-machine.ts";
+import { run } from "../../src/tools/cli/run.ts";
+import { withClients } from "../../src/raft/client/index.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { freePorts, Program, temporaryFolder } from "./support.ts";
 
 const FACTS = {

@@ -1,11 +1,12 @@
 /** Tests that the command line never passes the control characters of an application to the terminal. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { systemClock } from "../../src/index.ts";
-import { KvClient } from "../../src/kv/index.ts";
-import { lineLogger } from "../../src/util/line-logger.ts";
+import { systemClock } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { lineLogger } from "../../src/raft/util/logging.ts";
 import { FakeSource, refuse } from "../kv/support/fake-source.ts";
 import { freePorts, Program, quorate, startMember, temporaryFolder, untilLed } from "./support.ts";
+import { twoPhase } from "../../src/store/two-phase/index.ts";
 
 const EVIL = "a\u001b[31m\u0007\r\n\t\u007f\u009b\u202e\u2066z";
 const SHOWN = String.raw`a\u001b[31m\u0007\r\n\t\u007f\u009b\u202e\u2066z`;
@@ -39,7 +40,7 @@ test("store rule 109: all commands show control characters in escaped form, and 
   const { token } = await client.lock(EVIL).acquire();
   const source = new FakeSource();
   source.before.commit = refuse;
-  await client.twoPhase(EVIL, { [EVIL]: source }).run((tx) => tx.prepare(EVIL, () => undefined));
+  await twoPhase(client, EVIL, { [EVIL]: source }).run((tx) => tx.prepare(EVIL, () => undefined));
   const later = Date.now() + 60_000;
   vi.spyOn(systemClock, "wallTime").mockReturnValue(later);
   onTestFinished(() => void vi.restoreAllMocks());

@@ -3,7 +3,7 @@
 import { readdir } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import { Program } from "./support.ts";
 
 async function leftovers(): Promise<readonly string[]> {

@@ -3,8 +3,8 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { TcpClientLink } from "../../src/transport/tcp-client.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { failureOf } from "../node/support/outcome.ts";
 import { freePorts, PATIENCE_MS, quorate, startMember, temporaryFolder } from "./support.ts";
 

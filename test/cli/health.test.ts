@@ -7,11 +7,12 @@ import { connect } from "node:net";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
-import { HealthServer, respond } from "../../src/embed/health-server.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
-import { connectionLimits } from "../../src/util/ports.ts";
+import { HealthServer } from "../../src/store/embed/health-server.ts";
+import { respond } from "../../src/store/embed/respond.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
+import { connectionLimits } from "../../src/raft/util/ports.ts";
 import { Journal } from "../support/journal.ts";
 import {
   manualSystemTime,

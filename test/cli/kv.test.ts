@@ -5,12 +5,12 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { Calls } from "../../src/client/calls.ts";
-import { storeCalls } from "../../src/kv/client/calls.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { saga } from "../../src/kv/client/jobs/saga.ts";
-import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
-import type { LockMode } from "../../src/kv/protocol/locks.ts";
+import { Calls } from "../../src/raft/client/calls.ts";
+import { storeCalls } from "../../src/store/client/calls.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { saga } from "../../src/store/client/jobs/saga.ts";
+import { STORE_NAME } from "../../src/store/protocol/commands.ts";
+import type { LockMode } from "../../src/store/protocol/locks.ts";
 import {
   clusterArguments,
   endpointsFrom,

@@ -4,11 +4,11 @@ import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
 import { command, configuration, hard, identity, snapshotAt, write } from "../storage/support.ts";
 import { quorate, temporaryFolder } from "./support.ts";
 

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { fileStorage } from "../../src/storage/file-storage.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
 import { removeFromLog } from "../support/remove-from-log.ts";
 import {
   clusterArguments,

@@ -2,16 +2,16 @@
 
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import { RaftClient } from "../../src/client/client.ts";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import type { ClientHost } from "../../src/server/server.ts";
-import type { RemoteStatus } from "../../src/protocol/status.ts";
-import type { MemberStatus } from "../../src/interfaces/members.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import type { KvQuery } from "../../src/kv/protocol/keys.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import type { ClientHost } from "../../src/raft/server/server.ts";
+import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
+import type { MemberStatus } from "../../src/raft/interfaces/members.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import type { KvQuery } from "../../src/store/protocol/keys.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import {
   clusterArguments,
   endpointsFrom,

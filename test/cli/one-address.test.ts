@@ -3,13 +3,13 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Collector } from "../../src/dashboard/collector.ts";
-import type { DashboardState } from "../../src/dashboard/state.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { RaftError } from "../../src/errors.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { TcpClientLink } from "../../src/transport/tcp.ts";
-import { onAbort } from "../../src/util/scope.ts";
+import { Collector } from "../../src/tools/dashboard/collector.ts";
+import type { DashboardState } from "../../src/tools/dashboard/state.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { onAbort } from "../../src/raft/util/scope.ts";
 import { TcpProxy } from "../support/proxy.ts";
 import {
   clusterArguments,

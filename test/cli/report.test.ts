@@ -3,12 +3,12 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { quorate, temporaryFolder } from "./support.ts";
 
 test("quorate report writes what all members say about themselves, without keys and values", async () => {

@@ -4,8 +4,9 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/index.ts";
-import { createSecret, createToken, TcpClientLink } from "../../src/transport/tcp.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import {
   clusterArguments,
   endpointsFrom,

@@ -2,12 +2,19 @@
 
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { RaftClient, withClients } from "../../src/client/index.ts";
-import { jsonCommand, jsonState, MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
-import type { NodeOptions, StateMachine } from "../../src/index.ts";
-import { KvClient, kvStore } from "../../src/kv/index.ts";
-import { fileStorage } from "../../src/storage/index.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { RaftClient, withClients } from "../../src/raft/client/index.ts";
+import {
+  fileStorage,
+  jsonCommand,
+  jsonState,
+  MemoryNetwork,
+  memoryStorage,
+  RaftNode,
+} from "../../src/raft/index.ts";
+import type { NodeOptions, StateMachine } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/index.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { clusterArguments, freePorts, quorate, startMember, temporaryFolder } from "./support.ts";
 
 const WRONG = { code: "RAFT_WRONG_STATE_MACHINE", outcome: "rejected" };

@@ -12,15 +12,19 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
-import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
-import { freeBasePort, LocalCluster, MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
-import { declareSettings, runNode } from "../../src/cli/commands/node.ts";
-import { runAndReport } from "../../src/cli/run.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { describeFailure, exitCodeOf } from "../../src/tools/cli/failures.ts";
+import {
+  freeBasePort,
+  LocalCluster,
+  MEMBER_IDS,
+} from "../../src/tools/cli/local-cluster/cluster.ts";
+import { declareSettings, runNode } from "../../src/tools/cli/commands/node.ts";
+import { runAndReport } from "../../src/tools/cli/run.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 
 /** Path of the built command line. */
 export const PROGRAM: string = fileURLToPath(
-  new URL("../../dist/src/cli/main.js", import.meta.url),
+  new URL("../../dist/src/tools/cli/main.js", import.meta.url),
 );
 if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm run build" first`);
 

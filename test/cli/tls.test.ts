@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import type { KeyPage } from "../../src/dashboard/state.ts";
+import type { KeyPage } from "../../src/tools/dashboard/state.ts";
 import {
   clusterArguments,
   endpointsFrom,

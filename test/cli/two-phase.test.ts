@@ -4,8 +4,8 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { systemClock } from "../../src/index.ts";
-import { KvClient } from "../../src/kv/index.ts";
+import { systemClock } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import { FakeSource, Gate, refuse } from "../kv/support/fake-source.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../support/chromium.ts";
 import {
@@ -17,6 +17,7 @@ import {
   temporaryFolder,
   untilLed,
 } from "./support.ts";
+import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
 
 /** Starts a member. Two transactions wait for the source "stock", since 1 and 10 minutes ago. A third one is not decided. */
 async function startShop() {
@@ -35,7 +36,7 @@ async function startShop() {
   const client = KvClient.connect({ endpoints: [address], clock, timeoutMs: 120_000 });
   onTestFinished(() => client.close());
   const [accounts, stock] = [new FakeSource(), new FakeSource()];
-  const orders = client.twoPhase("orders", { accounts, stock });
+  const orders = twoPhase(client, "orders", { accounts, stock });
   const order = async (decidedAgoMs: number): Promise<string> => {
     agoMs = decidedAgoMs;
     const { id } = await orders.run(async (tx) => {
@@ -60,7 +61,7 @@ async function startShop() {
     recover: async (): Promise<void> => {
       stock.before = {};
       void orders.recover();
-      await expect.poll(() => client.listTwoPhase(), { timeout: PATIENCE_MS }).toEqual([]);
+      await expect.poll(() => listTwoPhase(client), { timeout: PATIENCE_MS }).toEqual([]);
     },
   };
 }
@@ -105,7 +106,7 @@ test("quorate status and quorate report count the transactions that have been wa
 
 test("the metrics have the number of unfinished transactions, and the oldest decision for each source", async () => {
   const { client, metrics, recover } = await startShop();
-  const [oldest] = await client.listTwoPhase();
+  const [oldest] = await listTwoPhase(client);
   const lines = async () => (await metrics()).match(/^quorate_two_phase_(unfinished|oldest).*/gm);
 
   expect(await lines()).toEqual([

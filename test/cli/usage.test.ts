@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Command } from "commander";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { asClient, clientSettings, peers } from "../../src/cli/arguments.ts";
-import { describeFailure, exitCodeOf } from "../../src/cli/failures.ts";
-import { run } from "../../src/cli/run.ts";
+import { asClient, clientSettings, peers } from "../../src/tools/cli/arguments.ts";
+import { describeFailure, exitCodeOf } from "../../src/tools/cli/failures.ts";
+import { run } from "../../src/tools/cli/run.ts";
 import { Program, PROGRAM, quorate } from "./support.ts";
 
 const MEMBERS = "n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103";

@@ -4,10 +4,10 @@ import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Level } from "level";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { LocalCluster } from "../../src/cli/local-cluster/cluster.ts";
-import type { Verification } from "../../src/interfaces/verification.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { readBackup } from "../../src/storage/backup-file.ts";
+import { LocalCluster } from "../../src/tools/cli/local-cluster/cluster.ts";
+import type { Verification } from "../../src/raft/interfaces/verification.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { readBackup } from "../../src/raft/storage/backup-file.ts";
 import { freePorts, PATIENCE_MS, PROGRAM, QUICK, quorate, temporaryFolder } from "./support.ts";
 
 const KEYS = Array.from({ length: 2000 }, (_, at) => `user/${String(at).padStart(4, "0")}`);

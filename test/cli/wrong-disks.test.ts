@@ -3,8 +3,8 @@
 import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import {
   endpointsFrom,
   PATIENCE_MS,

@@ -1,16 +1,16 @@
 /** Tests `RaftNode.propose` and `submit` on a member that also serves clients. */
 
 import { describe, expect, onTestFinished, test } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/server/with-clients.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { CompletionHandler } from "../../src/interfaces/results.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import type { NodeOptions } from "../../src/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { withClients } from "../../src/raft/server/with-clients.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import type { NodeOptions } from "../../src/raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { failure, outcome } from "../kv/support/client.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 

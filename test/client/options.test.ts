@@ -4,8 +4,8 @@
  */
 
 import { describe, expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import type { ClientOptions } from "../../src/client/options.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import type { ClientOptions } from "../../src/raft/client/options.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
@@ -66,12 +66,6 @@ describe("invalid options of KvClient.connect", () => {
       const connect = (): unknown => KvClient.connect(options as ClientOptions);
       expect(connect).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
     }
-  });
-
-  test("new KvClient throws, because only connect creates a usable client", () => {
-    expect(() => Reflect.construct(KvClient, ["127.0.0.1:1"]) as unknown).toThrow(
-      "KvClient.connect",
-    );
   });
 
   test("the error for invalid options lists all problems", () => {

@@ -4,30 +4,30 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import type { CallOptions, ClientOptions } from "../../src/client/options.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { withClients } from "../../src/server/with-clients.ts";
-import type { WithClientsOptions } from "../../src/server/with-clients.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import type { CallOptions, ClientOptions } from "../../src/raft/client/options.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { withClients } from "../../src/raft/server/with-clients.ts";
+import type { WithClientsOptions } from "../../src/raft/server/with-clients.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type {
   AppliedCommand,
   DurableState,
   StateMachine,
-} from "../../src/interfaces/state-machine.ts";
-import type { Table, Tables } from "../../src/interfaces/tables.ts";
-import type { KvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { levelTables } from "../../src/tables/level.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+} from "../../src/raft/interfaces/state-machine.ts";
+import type { Table, Tables } from "../../src/raft/interfaces/tables.ts";
+import type { KvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { levelTables } from "../../src/raft/tables/level.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import {
   durableStateConformance,
   stateMachineConformance,
-} from "../../src/testing/state-machine-conformance.ts";
-import type { DurableStateFixture } from "../../src/testing/state-machine-conformance.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+} from "../../src/raft/conformance/state-machine.ts";
+import type { DurableStateFixture } from "../../src/raft/conformance/state-machine.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { failure, outcome } from "../kv/support/client.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";
 import { ManualClock } from "../support/manual-clock.ts";

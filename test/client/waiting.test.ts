@@ -1,11 +1,11 @@
 /** Tests of queries that wait for a change, with real members and clients in virtual time. */
 
 import { describe, expect, test } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/server/with-clients.ts";
-import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
-import { Topics } from "../../src/interfaces/waiting.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { withClients } from "../../src/raft/server/with-clients.ts";
+import { jsonCommand, jsonState } from "../../src/raft/interfaces/json-state.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { Notifier } from "../../src/raft/interfaces/waiting.ts";
 import { World } from "../kv/support/world.ts";
 import { watch, Wire } from "../node/support/outcome.ts";
 import { Cluster } from "../support/cluster.ts";
@@ -15,16 +15,16 @@ import { seededRandom } from "../support/random.ts";
 const NO_LETTERS: Record<string, string> = {};
 
 /**
- * Starts members whose queries wait for the letter of a user. The query "slow" takes five seconds without a topic. The query "remote"
+ * Starts members whose queries wait for the letter of a user. The query "slow" takes five seconds without a subject. The query "remote"
  * is for ann, and takes as long to return its result.
  */
 async function mailboxes() {
-  const topics = new Map<string, Topics>();
+  const notifier = new Map<string, Notifier>();
   const wire = new Wire();
   const counts = { queries: 0 };
   const machine = (id: string) => {
-    const own = new Topics();
-    topics.set(id, own);
+    const own = new Notifier();
+    notifier.set(id, own);
     return jsonState({
       initial: NO_LETTERS,
       apply: (letters, [user, text]: readonly [string, string]) => {
@@ -57,7 +57,7 @@ async function mailboxes() {
       random: seededRandom(name.length),
     });
   const waitingFor = (user: string): number =>
-    [...topics.values()].reduce((sum, each) => sum + each.count(user), 0);
+    [...notifier.values()].reduce((sum, each) => sum + each.count(user), 0);
   return { cluster, clock, wire, leader, connect, waitingFor, counts };
 }
 
@@ -77,7 +77,7 @@ const letter = (user: string, text: string): Uint8Array => jsonCommand([user, te
 const PATIENT = { timeoutMs: 600_000 };
 
 describe("a query of any state machine can wait", () => {
-  test("the query is repeated only when its topic is notified, and writes go on meanwhile", async () => {
+  test("the query is repeated only when its subject is notified, and writes go on meanwhile", async () => {
     const { cluster, clock, leader, connect, counts } = await mailboxes();
     const client = connect(leader.id);
 

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { ByteReader, ByteWriter } from "../../src/codec/bytes.ts";
+import { ByteReader, ByteWriter } from "../../src/raft/codec/bytes.ts";
 
 interface Field {
   readonly value: unknown;

@@ -5,9 +5,9 @@ import {
   encodedSize,
   encodeEntries,
   verifyChecksums,
-} from "../../src/codec/log-entries.ts";
-import type { Configuration, Entry, RequestedChange } from "../../src/core/types.ts";
-import { isRaftError } from "../../src/errors.ts";
+} from "../../src/raft/codec/log-entries.ts";
+import type { Configuration, Entry, RequestedChange } from "../../src/raft/core/types.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
 
 const number = fc.oneof(fc.nat(), fc.maxSafeNat());
 const member = fc.record({

@@ -2,9 +2,14 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { isVerdict } from "../../src/errors.ts";
-import { isHarmless, MAX_DEPTH, MAX_VALUES, readValue } from "../../src/codec/msgpack-reader.ts";
-import { decode, encode } from "../../src/codec/msgpack.ts";
+import { isVerdict } from "../../src/raft/errors.ts";
+import {
+  isHarmless,
+  MAX_DEPTH,
+  MAX_VALUES,
+  readValue,
+} from "../../src/raft/codec/msgpack-reader.ts";
+import { decode, encode } from "../../src/raft/codec/msgpack.ts";
 
 const STRICT = { isLenient: false };
 const LENIENT = { isLenient: true };
@@ -83,8 +88,8 @@ test.each([STRICT, LENIENT])("store rule 110: the limits are exact with %o", (re
 test("bytes are harmless for msgpackr up to a number of levels and values, and with one bundle of strings", () => {
   const bundle = [0xd6, 0x62, 0, 0, 0, 0];
   expect([2, 1].map((max) => isHarmless(encode([1, ["a"], null]), max))).toEqual([true, false]);
-  const nulls = (count: number) => new Uint8Array(count).fill(0xc0);
-  expect([0, 1].map((more) => isHarmless(nulls(MAX_VALUES + more), 0))).toEqual([true, false]);
+  const nulls = [0, 1].map((more) => new Uint8Array(MAX_VALUES + more).fill(0xc0));
+  expect(nulls.map((bytes) => isHarmless(bytes, 0))).toEqual([true, false]);
   expect(isHarmless(Uint8Array.from(bundle), Infinity)).toBe(true);
   expect(isHarmless(Uint8Array.from([...bundle, ...bundle]), Infinity)).toBe(false);
 });

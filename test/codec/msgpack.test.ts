@@ -1,4 +1,4 @@
-/** Tests that texts and bytes are decoded unchanged, with and without the native part of msgpackr, which npm does not always install. */
+/** Tests that texts and bytes are decoded unchanged, with and without the native part of msgpackr, which another package in the process can load. */
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -11,7 +11,7 @@ const path = (name: string): string => fileURLToPath(new URL(`../../${name}`, im
 const PROGRAM = `
 import { isDeepStrictEqual } from "node:util";
 import { isNativeAccelerationEnabled } from "msgpackr";
-import { decode, encode } from ${JSON.stringify(path("dist/src/codec/msgpack.js"))};
+import { decode, encode } from ${JSON.stringify(path("dist/src/raft/codec/msgpack.js"))};
 
 const starts = ["", "\\uFEFF", "\\uFEFF\\uFEFF", "\\u00e4"];
 const lengths = [0, 1, 12, 13, 28, 29, 61, 62, 63, 64, 100, 252, 253, 300, 70_000];

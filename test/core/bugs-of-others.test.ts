@@ -4,8 +4,8 @@
  */
 
 import { expect, test } from "vitest";
-import type { Message } from "../../src/core/message.ts";
-import { isVoter } from "../../src/core/membership.ts";
+import type { Message } from "../../src/raft/core/message.ts";
+import { isVoter } from "../../src/raft/core/membership.ts";
 import { change, inForce } from "./support/change.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";

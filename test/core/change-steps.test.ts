@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { canDisagree } from "../../sim/safety/configuration.ts";
 import { isQuorum } from "../../sim/safety/ghost.ts";
-import { nextConfiguration } from "../../src/core/membership.ts";
-import type { Configuration } from "../../src/core/types.ts";
+import { nextConfiguration } from "../../src/raft/core/membership.ts";
+import type { Configuration } from "../../src/raft/core/types.ts";
 import { changeOf, shapeOf } from "./support/change.ts";
 import { configuration } from "./support/world.ts";
 

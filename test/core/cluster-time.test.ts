@@ -1,7 +1,7 @@
 /** Cluster time, and how a new leader continues it (store rule 2). */
 
 import { expect, test } from "vitest";
-import type { Message } from "../../src/core/message.ts";
+import type { Message } from "../../src/raft/core/message.ts";
 import { from, snapshotAt } from "./support/say.ts";
 import { HEARTBEAT_MS } from "./support/server.ts";
 import type { Server } from "./support/server.ts";

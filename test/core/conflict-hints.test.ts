@@ -2,9 +2,9 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { lastEntryId } from "../../src/core/log.ts";
-import type { Message } from "../../src/core/message.ts";
-import type { Term } from "../../src/core/types.ts";
+import { lastEntryId } from "../../src/raft/core/log.ts";
+import type { Message } from "../../src/raft/core/message.ts";
+import type { Term } from "../../src/raft/core/types.ts";
 import { must } from "../../sim/model-checker/disk.ts";
 import { Server } from "./support/server.ts";
 import { leader } from "./support/story.ts";

@@ -1,8 +1,8 @@
 /** The core is deterministic, and its copies are independent. */
 
 import { expect, test } from "vitest";
-import type { Input } from "../../src/core/ready.ts";
-import { Raft } from "../../src/core/raft.ts";
+import type { Input } from "../../src/raft/core/ready.ts";
+import { Raft } from "../../src/raft/core/raft.ts";
 import { Chaos } from "./support/chaos.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";

@@ -1,8 +1,8 @@
 /** Linearizable reads on followers and learners (thesis 6.4). */
 
 import { expect, test } from "vitest";
-import type { ReadIndex } from "../../src/core/message.ts";
-import type { RaftState } from "../../src/core/state.ts";
+import type { ReadIndex } from "../../src/raft/core/message.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, Server } from "./support/server.ts";

@@ -8,8 +8,8 @@ import {
   nextStep,
   recorded,
   startFounding,
-} from "../../src/core/founding.ts";
-import type { Founding, FoundingRecord, FoundingStep } from "../../src/core/founding.ts";
+} from "../../src/raft/core/founding.ts";
+import type { Founding, FoundingRecord, FoundingStep } from "../../src/raft/core/founding.ts";
 
 /** Starts a member with a list in which each letter is a name. */
 function member(id: string, list: string, record?: FoundingRecord): Founding {

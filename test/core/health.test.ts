@@ -1,7 +1,7 @@
 /** Tests of a leader that judges by progress whether it still does its job, and of elections on slow machines. */
 
 import { describe, expect, test } from "vitest";
-import type { Message } from "../../src/core/message.ts";
+import type { Message } from "../../src/raft/core/message.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS, Server } from "./support/server.ts";

@@ -1,7 +1,7 @@
 /** Elections after the news that the leader is gone, and the promises that keep leases safe if this news is wrong. */
 
 import { describe, expect, test } from "vitest";
-import { hasLease } from "../../src/core/lease.ts";
+import { hasLease } from "../../src/raft/core/lease.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS } from "./support/server.ts";

@@ -1,9 +1,9 @@
 /** Each invariant is checked: a state or a step that violates it throws. */
 
 import { expect, test } from "vitest";
-import { checkState, checkStep, summarize } from "../../src/core/invariants.ts";
-import type { Progress } from "../../src/core/progress.ts";
-import type { Leadership, RaftState } from "../../src/core/state.ts";
+import { checkState, checkStep, summarize } from "../../src/raft/core/invariants.ts";
+import type { Progress } from "../../src/raft/core/progress.ts";
+import type { Leadership, RaftState } from "../../src/raft/core/state.ts";
 import { snapshotAt, from } from "./support/say.ts";
 import { Server } from "./support/server.ts";
 import { leaderInAgreement } from "./support/story.ts";

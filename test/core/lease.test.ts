@@ -1,7 +1,7 @@
 /** Leases (thesis 6.4.1), and the promise of followers that they rely on (thesis 4.2.3). */
 
 import { expect, test } from "vitest";
-import type { RaftState } from "../../src/core/state.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
 import { change, inForce } from "./support/change.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";

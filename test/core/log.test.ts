@@ -15,10 +15,10 @@ import {
   tailEntries,
   termAt,
   truncateFrom,
-} from "../../src/core/log.ts";
-import type { Log } from "../../src/core/log.ts";
-import type { Entry, EntryId } from "../../src/core/types.ts";
-import { emptySnapshot } from "../../src/interfaces/storage.ts";
+} from "../../src/raft/core/log.ts";
+import type { Log } from "../../src/raft/core/log.ts";
+import type { Entry, EntryId } from "../../src/raft/core/types.ts";
+import { emptySnapshot } from "../../src/raft/interfaces/storage.ts";
 import { entries, entry } from "./support/world.ts";
 
 class NaiveLog {

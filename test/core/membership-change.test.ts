@@ -1,8 +1,8 @@
 /** Membership changes (section 6; thesis, chapter 4). */
 
 import { describe, expect, test } from "vitest";
-import { isRemoved } from "../../src/core/membership.ts";
-import type { ChangeAnswer } from "../../src/core/ready.ts";
+import { isRemoved } from "../../src/raft/core/membership.ts";
+import type { ChangeAnswer } from "../../src/raft/core/ready.ts";
 import { cancel, change, changeOf, inForce, steps } from "./support/change.ts";
 import type { Letters } from "./support/change.ts";
 import { Network } from "./support/network.ts";

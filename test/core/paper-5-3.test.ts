@@ -1,7 +1,7 @@
 /** Statements of the extended Raft paper as tests: section 5.3 (log replication), with figure 7. */
 
 import { expect, test } from "vitest";
-import type { Term } from "../../src/core/types.ts";
+import type { Term } from "../../src/raft/core/types.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { Server } from "./support/server.ts";

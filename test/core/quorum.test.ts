@@ -2,8 +2,8 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { hasQuorum, majority, quorumValue } from "../../src/core/quorum.ts";
-import type { Configuration } from "../../src/core/types.ts";
+import { hasQuorum, majority, quorumValue } from "../../src/raft/core/quorum.ts";
+import type { Configuration } from "../../src/raft/core/types.ts";
 import { configuration } from "./support/world.ts";
 
 const IDS = "abcdefg";

@@ -1,8 +1,8 @@
 /** Linearizable reads without a log entry (section 8; thesis 6.4). */
 
 import { expect, test } from "vitest";
-import { confirmReads } from "../../src/core/read-index.ts";
-import type { RaftState } from "../../src/core/state.ts";
+import { confirmReads } from "../../src/raft/core/read-index.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { HEARTBEAT_MS, Server } from "./support/server.ts";

@@ -1,9 +1,9 @@
 /** Log replication and commitment, on leaders and on followers (sections 5.3 and 5.4.2). */
 
 import { expect, test } from "vitest";
-import type { AppendEntries } from "../../src/core/message.ts";
-import { NEWS_DELAY_MS } from "../../src/core/commit.ts";
-import { sizeOf } from "../../src/core/log.ts";
+import type { AppendEntries } from "../../src/raft/core/message.ts";
+import { NEWS_DELAY_MS } from "../../src/raft/core/commit.ts";
+import { sizeOf } from "../../src/raft/core/log.ts";
 import { seededRandom } from "../support/random.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { Network } from "./support/network.ts";
-import type { PeerStatus } from "../../src/core/status.ts";
+import type { PeerStatus } from "../../src/raft/core/status.ts";
 import { from, snapshotAt } from "./support/say.ts";
 import { Server } from "./support/server.ts";
 import { follower, leader, leaderInAgreement } from "./support/story.ts";

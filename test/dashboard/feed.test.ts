@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { Feed } from "../../src/dashboard/collector.ts";
-import type { DashboardState } from "../../src/dashboard/state.ts";
+import { Feed } from "../../src/tools/dashboard/collector.ts";
+import type { DashboardState } from "../../src/tools/dashboard/state.ts";
 
 const STATE: DashboardState = {
   now: 0,

@@ -4,10 +4,11 @@ import { request } from "node:http";
 import type { IncomingMessage, RequestOptions } from "node:http";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { withClients } from "../../src/client/index.ts";
-import { jsonState, memoryStorage, RaftNode } from "../../src/index.ts";
-import { KvClient, kvStore } from "../../src/kv/index.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { withClients } from "../../src/raft/client/index.ts";
+import { jsonState, memoryStorage, RaftNode } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/index.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import {
   endpointsFrom,
   freePorts,

@@ -1,8 +1,8 @@
 /** Tests that other programs on the machine cannot use up the connections of the page. */
 
 import { expect, onTestFinished, test } from "vitest";
-import { Dashboard } from "../../src/dashboard/server.ts";
-import { connectionLimits } from "../../src/util/ports.ts";
+import { Dashboard } from "../../src/tools/dashboard/server.ts";
+import { connectionLimits } from "../../src/raft/util/ports.ts";
 import { requestsParsedOf, strangers } from "../support/strangers.ts";
 
 test.each([

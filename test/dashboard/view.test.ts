@@ -1,11 +1,11 @@
 /** Tests of the state that the page shows, with invented answers of members. */
 
 import { expect, test } from "vitest";
-import type { RemoteStatus } from "../../src/protocol/status.ts";
-import { Load, Timeline, TIMELINE_MS } from "../../src/dashboard/timeline.ts";
-import { knownMembers, viewOf } from "../../src/dashboard/members.ts";
-import type { Answer } from "../../src/dashboard/members.ts";
-import { nextDueIn } from "../../src/dashboard/lists.ts";
+import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
+import { Load, Timeline, TIMELINE_MS } from "../../src/tools/dashboard/timeline.ts";
+import { knownMembers, viewOf } from "../../src/tools/dashboard/members.ts";
+import type { Answer } from "../../src/tools/dashboard/members.ts";
+import { nextDueIn } from "../../src/tools/dashboard/lists.ts";
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,

@@ -92,7 +92,7 @@ function errorsIn(
 }
 
 test("all examples in the documents compile as strict TypeScript", { timeout: 60_000 }, () => {
-  const wrong = ["```js", 'await client.put("at", new Date());', "```"].join("\n");
+  const wrong = ["```js", 'await db.put("at", new Date());', "```"].join("\n");
   const texts = documents.map((document) => [document, textOf(document)] as const);
 
   const errors = errorsIn([...texts, ["wrong.md", wrong]]).filter((line) => !line.startsWith(" "));

@@ -1,10 +1,10 @@
 /** Tests of `cron` with three members and several clients, in simulated time. */
 
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import type { CronJob, CronOptions } from "../../src/kv/client/jobs/cron.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { pause } from "../../src/util/scope.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import type { CronJob, CronOptions } from "../../src/store/client/jobs/cron.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { pause } from "../../src/raft/util/scope.ts";
 import { World } from "../kv/support/world.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";

@@ -3,7 +3,7 @@
 import { expect, expectTypeOf, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import type { MachineClient } from "../../src/index.ts";
-import { kvStore } from "../../src/kv/index.ts";
+import { kvStore } from "../../src/store/member/index.ts";
 
 interface Hold {
   readonly user: string;

@@ -3,8 +3,9 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import type { Machine, QueryTable } from "../../src/index.ts";
-import type { KvClient, KvStoreOptions } from "../../src/kv/index.ts";
-import type { CommandJobs } from "../../src/kv/protocol/machines.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import type { KvStoreOptions } from "../../src/store/member/index.ts";
+import type { CommandJobs } from "../../src/store/protocol/machines.ts";
 import { World } from "../kv/support/world.ts";
 
 let runs = 0;

@@ -5,7 +5,7 @@ import { expect, expectTypeOf, test } from "vitest";
 import { simulate, SimulationError } from "../../sim/custom/index.ts";
 import type { SimulateStoreOptions, StoreSeen } from "../../sim/custom/index.ts";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
-import type { KvJob } from "../../src/kv/index.ts";
+import type { KvJob } from "../../src/index.ts";
 
 const SHORT = { members: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };
 
@@ -58,8 +58,8 @@ test("a check in a query before a write in a command is found, and the error sho
   const error = await violationOf({
     runs: 5,
     invariant,
-    async workload({ store }) {
-      if ((await store.use(shop).sold()) < 3) await store.use(shop).add();
+    async workload({ db }) {
+      if ((await db.use(shop).sold()) < 3) await db.use(shop).add();
     },
   });
 
@@ -76,10 +76,9 @@ test("the same check inside the command passes, with a handler that calls a comm
     ...SHORT,
     machines: [shop],
     invariant,
-    workload: ({ store }) => store.use(shop).buy(),
+    workload: ({ db }) => db.use(shop).buy(),
     jobs: {
-      expiry: ({ data }: KvJob<{ ticket: string }>, _, { store }) =>
-        store.use(shop).expire(data.ticket),
+      expiry: ({ data }: KvJob<{ ticket: string }>, _, { db }) => db.use(shop).expire(data.ticket),
     },
     atEnd({ tables }) {
       expectTypeOf(tables(shop).counts).toEqualTypeOf<ReadonlyMap<string, number>>();
@@ -101,7 +100,7 @@ test("the dates and random numbers of commands depend only on the seed", async (
     durationMs: 200,
     runs: 2,
     machines: [shop],
-    workload: ({ store }) => store.use(shop).add(),
+    workload: ({ db }) => db.use(shop).add(),
     atEnd: ({ tables }) => ends.push(JSON.stringify([...tables(shop).tickets])),
   });
 
@@ -114,7 +113,7 @@ test("the dates and random numbers of commands depend only on the seed", async (
 });
 
 test("an error of a command that the workload does not catch is a violation", async () => {
-  const error = await violationOf({ workload: ({ store }) => store.use(shop).fail() });
+  const error = await violationOf({ workload: ({ db }) => db.use(shop).fail() });
 
   expect(error.property).toBe("workload");
   expect(error.cause).toMatchObject({ name: "RangeError", message: "a mistake" });
@@ -125,11 +124,11 @@ test("the story of a violation shows the command that causes it, although that c
     members: 1,
     profile: "calm",
     invariant: ({ tables }) => assert.equal(tables(shop).tickets.size, 0),
-    workload: async ({ store }) =>
-      store
+    workload: async ({ db }) =>
+      db
         .use(shop)
         .sold()
-        .then(() => store.use(shop).add()),
+        .then(() => db.use(shop).add()),
   });
 
   expect(error.story).toContain("calls shop.add()");

@@ -1,8 +1,8 @@
 /** `embed` has no option `attemptTimeoutMs`, so its client must adapt to the election timeout by itself. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { embed } from "../../src/embed/embed.ts";
-import { KvClient } from "../../src/kv/index.ts";
+import { embed } from "../../src/store/embed/embed.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import { temporaryFolder } from "../cli/support.ts";
 
 const logger = { info() {}, warn() {}, error() {} };

@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { setTimeout as realSleep } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
-import { testCluster } from "../../src/testing/index.ts";
+import { testCluster } from "../../src/store/testing/index.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;

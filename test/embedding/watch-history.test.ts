@@ -1,8 +1,8 @@
 /** The size of the history for watches reaches the store, from `embed` and from `quorate node`. */
 
 import { expect, test } from "vitest";
-import { connect, embed } from "../../src/embed/embed.ts";
-import type { KvClient } from "../../src/kv/index.ts";
+import { connect, embed } from "../../src/store/embed/embed.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import { freePorts, PATIENCE_MS, startMember, temporaryFolder } from "../cli/support.ts";
 
 const MIB = 2 ** 20;

@@ -3,9 +3,9 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
-import type { Connection } from "../../src/interfaces/transport.ts";
-import { FRAME_HEADER_BYTES } from "../../src/transport/frame.ts";
-import { TcpClientLink } from "../../src/transport/tcp.ts";
+import type { Connection } from "../../src/raft/interfaces/transport.ts";
+import { FRAME_HEADER_BYTES } from "../../src/raft/transport/frame.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { Events, TestNode } from "../transport/fixtures.ts";
 
 /** Returns the fields of a frame of the handshake. */

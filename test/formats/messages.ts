@@ -1,33 +1,33 @@
 /** The formats of messages, with examples of each kind. The compiler asks for an example of a new kind. */
 
-import { decode, encode } from "../../src/codec/msgpack.ts";
-import { decodeEntries, encodeEntries } from "../../src/codec/log-entries.ts";
-import type { Configuration, Entry } from "../../src/core/types.ts";
-import { RaftError } from "../../src/errors.ts";
-import type { MemberStatus } from "../../src/interfaces/members.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
-import type { Verification } from "../../src/interfaces/verification.ts";
-import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
+import { decode, encode } from "../../src/raft/codec/msgpack.ts";
+import { decodeEntries, encodeEntries } from "../../src/raft/codec/log-entries.ts";
+import type { Configuration, Entry } from "../../src/raft/core/types.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { MemberStatus } from "../../src/raft/interfaces/members.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
+import type { Verification } from "../../src/raft/interfaces/verification.ts";
+import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
 import {
   decodeRequests,
   encodeMemberRequest,
   encodeRequests,
   memberRequestFrom,
-} from "../../src/protocol/requests.ts";
-import type { MemberRequest, RequestBody } from "../../src/protocol/requests.ts";
-import { decodeResponses, encodeResponses } from "../../src/protocol/responses.ts";
-import type { NodeItem } from "../../src/protocol/responses.ts";
+} from "../../src/raft/protocol/requests.ts";
+import type { MemberRequest, RequestBody } from "../../src/raft/protocol/requests.ts";
+import { decodeResponses, encodeResponses } from "../../src/raft/protocol/responses.ts";
+import type { NodeItem } from "../../src/raft/protocol/responses.ts";
 import {
   decodeSessionCommand,
   encodeSessionCommand,
   packSessionResult,
   sessionResultFrom,
-} from "../../src/protocol/sessions.ts";
-import type { SessionCommand, SessionResult } from "../../src/protocol/sessions.ts";
-import { packStatus, statusFrom } from "../../src/protocol/status.ts";
-import type { RemoteStatus } from "../../src/protocol/status.ts";
-import { decodeMessage, encodeMessage } from "../../src/transport/messages.ts";
+} from "../../src/raft/protocol/sessions.ts";
+import type { SessionCommand, SessionResult } from "../../src/raft/protocol/sessions.ts";
+import { packStatus, statusFrom } from "../../src/raft/protocol/status.ts";
+import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
+import { decodeMessage, encodeMessage } from "../../src/raft/transport/messages.ts";
 import { EXAMPLES } from "../kv/support/example-commands.ts";
 
 export interface Format {

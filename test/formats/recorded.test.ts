@@ -4,28 +4,28 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { readBackup } from "../../src/storage/backup-file.ts";
-import { verifyLog } from "../../src/admin/log.ts";
-import { foundCluster } from "../../src/admin/recovery.ts";
-import { storeIn } from "../../src/embed/data-folder.ts";
-import type { Tables } from "../../src/interfaces/tables.ts";
-import { TO_MEMBER } from "../../src/interfaces/transport.ts";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { saga } from "../../src/kv/client/jobs/saga.ts";
-import { commands } from "../../src/kv/protocol/commands.ts";
-import { queries } from "../../src/kv/protocol/queries.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { stateAtEnd } from "../../src/node/members/recovery.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { BackupSender } from "../../src/server/backup-sender.ts";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import { HEADER_BYTES, recordAt, seedOf } from "../../src/storage/log/format.ts";
-import type { Change } from "../../src/storage/log/format.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
-import { createToken } from "../../src/transport/secret.ts";
-import { version as currentVersion } from "../../src/util/version.ts";
+import { readBackup } from "../../src/raft/storage/backup-file.ts";
+import { verifyLog } from "../../src/tools/admin/log.ts";
+import { foundCluster } from "../../src/tools/admin/recovery.ts";
+import { storeIn } from "../../src/store/embed/member.ts";
+import type { Tables } from "../../src/raft/interfaces/tables.ts";
+import { TO_MEMBER } from "../../src/raft/interfaces/transport.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { saga } from "../../src/store/client/jobs/saga.ts";
+import { commands } from "../../src/store/protocol/commands.ts";
+import { queries } from "../../src/store/protocol/queries.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { stateAtEnd } from "../../src/raft/node/members/recovery.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { BackupSender } from "../../src/raft/server/backup-sender.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import { HEADER_BYTES, recordAt, seedOf } from "../../src/raft/storage/log/format.ts";
+import type { Change } from "../../src/raft/storage/log/format.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
+import { createToken } from "../../src/raft/transport/tokens.ts";
+import { version as currentVersion } from "../../src/raft/util/version.ts";
 import { FakeSource } from "../kv/support/fake-source.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { closeAll, TestNode } from "../transport/fixtures.ts";
@@ -52,6 +52,7 @@ import {
   SECRET,
   SEGMENT_BYTES,
 } from "./recording.ts";
+import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
 
 afterEach(closeAll);
 
@@ -227,8 +228,8 @@ describe.each(versions)("the recording of %s", (version) => {
 
       const sources = { orders: new FakeSource(), stock: new FakeSource() };
       sources.stock.changes.set(ids.twoPhase, ["item"]);
-      expect(await client.listTwoPhase()).toMatchObject([{ id: ids.twoPhase, pending: ["stock"] }]);
-      void client.twoPhase("shop", sources).recover();
+      expect(await listTwoPhase(client)).toMatchObject([{ id: ids.twoPhase, pending: ["stock"] }]);
+      void twoPhase(client, "shop", sources).recover();
       await expect.poll(() => sources.stock.rows, { timeout: 30_000 }).toEqual(["item"]);
     },
   );

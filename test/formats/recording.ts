@@ -3,19 +3,19 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { connectOnce } from "../../src/client/member-connection.ts";
-import { decode } from "../../src/codec/msgpack.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
-import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
-import { unpackQuery } from "../../src/kv/protocol/queries.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { decodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { decodeSnapshot } from "../../src/tables/records.ts";
+import { connectOnce } from "../../src/raft/client/member-connection.ts";
+import { decode } from "../../src/raft/codec/msgpack.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
+import { unpackQuery } from "../../src/store/protocol/queries.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { decodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { decodeSnapshot } from "../../src/raft/tables/records.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 /** This folder has a subfolder for each recorded version. */

@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import { saga } from "../../src/kv/client/jobs/saga.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { JobEnd } from "../../src/kv/protocol/jobs.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import { saga } from "../../src/store/client/jobs/saga.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { JobEnd } from "../../src/store/protocol/jobs.ts";
 import { FakeSource, hang, refuse } from "../kv/support/fake-source.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
+import { twoPhase } from "../../src/store/two-phase/index.ts";
 
 /** Writes a command to the log without a client, and returns its index. */
 export type Propose = (command: KvCommand) => Promise<number>;
@@ -207,7 +208,7 @@ async function beginSaga(client: KvClient): Promise<string> {
 async function beginTwoPhase(client: KvClient): Promise<string> {
   const sources = { orders: new FakeSource(), stock: new FakeSource() };
   sources.stock.before.commit = refuse;
-  const { id } = await client.twoPhase("shop", sources).run(async (tx) => {
+  const { id } = await twoPhase(client, "shop", sources).run(async (tx) => {
     await tx.prepare("orders", async (rows) => rows.push("order"));
     await tx.prepare("stock", async (rows) => rows.push("item"));
   });

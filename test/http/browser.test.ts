@@ -2,8 +2,8 @@
 
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { httpHandler } from "../../src/http/index.ts";
-import { testCluster } from "../../src/testing/index.ts";
+import { httpHandler } from "../../src/store/http/index.ts";
+import { testCluster } from "../../src/store/testing/index.ts";
 import { serve } from "../acceptance/serve.ts";
 import { PATIENCE_MS } from "../cli/support.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../support/chromium.ts";

@@ -1,8 +1,8 @@
 /** Tests each call over HTTP against a `KvClient` of the same cluster. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import { encodeCommand, STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { encodeCommand, STORE_NAME } from "../../src/store/protocol/commands.ts";
 import { Members, PATIENCE, seats, start } from "./support.ts";
 
 const index = expect.any(Number) as number;

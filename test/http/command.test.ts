@@ -8,12 +8,14 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ROUTES } from "../../src/http/routes.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { createSecret, createToken, TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
+import { ROUTES } from "../../src/store/http/routes.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import {
   freePorts,
   Program,

@@ -6,10 +6,10 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { Server as NetServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { POLL_MS } from "../../src/http/handler.ts";
-import { httpHandler, serveHttp } from "../../src/http/index.ts";
-import { testCluster } from "../../src/testing/index.ts";
-import { connectionLimits } from "../../src/util/ports.ts";
+import { POLL_MS } from "../../src/store/http/handler.ts";
+import { httpHandler, serveHttp } from "../../src/store/http/index.ts";
+import { testCluster } from "../../src/store/testing/index.ts";
+import { connectionLimits } from "../../src/raft/util/ports.ts";
 import { requestsParsedOf, manualSystemTimers, strangers } from "../support/strangers.ts";
 import { Caller, Members, PATIENCE, start, statusOn } from "./support.ts";
 

@@ -3,10 +3,10 @@
 import { registerSchema, validate } from "@hyperjump/json-schema/openapi-3-1";
 import type { SchemaObject, Validator } from "@hyperjump/json-schema/openapi-3-1";
 import { expect, onTestFinished, test } from "vitest";
-import { openApiDocument, serveHttp } from "../../src/http/index.ts";
-import { ROUTES } from "../../src/http/routes.ts";
+import { openApiDocument, serveHttp } from "../../src/store/http/index.ts";
+import { ROUTES } from "../../src/store/http/routes.ts";
 import { defineMachine, table } from "../../src/index.ts";
-import { testCluster } from "../../src/testing/index.ts";
+import { testCluster } from "../../src/store/testing/index.ts";
 import { quorate } from "../cli/support.ts";
 
 type Json = Parameters<Validator>[0];

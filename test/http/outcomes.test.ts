@@ -5,8 +5,8 @@ import { connect, createServer } from "node:net";
 import type { AddressInfo } from "node:net";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { ROUTES } from "../../src/http/routes.ts";
-import type { Schema } from "../../src/http/shapes.ts";
+import { ROUTES } from "../../src/store/http/routes.ts";
+import type { Schema } from "../../src/store/http/shapes.ts";
 import { Caller, start } from "./support.ts";
 import type { Answer, Front } from "./support.ts";
 

@@ -7,17 +7,17 @@ import { connect } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { onTestFinished, vi } from "vitest";
-import { POLL_MS } from "../../src/http/handler.ts";
-import { httpHandler, serveHttp } from "../../src/http/index.ts";
-import type { HttpServer, HttpServerOptions } from "../../src/http/index.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import type { KvClientOptions } from "../../src/kv/client/client.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { POLL_MS } from "../../src/store/http/handler.ts";
+import { httpHandler, serveHttp } from "../../src/store/http/index.ts";
+import type { HttpServer, HttpServerOptions } from "../../src/store/http/index.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import type { KvClientOptions } from "../../src/store/client/client.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { ManualTimers } from "../support/manual-clock.ts";
 
 export const seats = defineMachine("seats", {

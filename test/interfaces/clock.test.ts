@@ -1,7 +1,7 @@
 /** Tests of the system clock with the simulated timers of vitest. */
 
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 
 const BEYOND_32_BITS = 2 ** 31 + 1000;
 

@@ -1,12 +1,12 @@
 /** `jsonState`: a state machine for plain JSON. */
 
 import { describe, expect, test } from "vitest";
-import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { RaftClient, withClients } from "../../src/client/index.ts";
-import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../src/index.ts";
+import { jsonCommand, jsonState } from "../../src/raft/interfaces/json-state.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { RaftClient, withClients } from "../../src/raft/client/index.ts";
+import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../src/raft/index.ts";
 import { ManualClock } from "../support/manual-clock.ts";
-import { stateMachineConformance } from "../../src/testing/index.ts";
+import { stateMachineConformance } from "../../src/store/testing/index.ts";
 
 type Totals = Record<string, number>;
 

@@ -2,9 +2,9 @@
 
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { STORE_NAME } from "../../src/kv/protocol/commands.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { STORE_NAME } from "../../src/store/protocol/commands.ts";
 import { SoloMember } from "./support/solo-member.ts";
 
 async function start() {

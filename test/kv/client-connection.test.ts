@@ -1,11 +1,11 @@
 /** Tests the time limits of a client's connection to a node. */
 
 import { expect, test } from "vitest";
-import { ClientConnection } from "../../src/client/connection.ts";
-import { encodeResponses } from "../../src/protocol/responses.ts";
-import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { ClientLink, ConnectionHandler } from "../../src/interfaces/transport.ts";
+import { ClientConnection } from "../../src/raft/client/connection.ts";
+import { encodeResponses } from "../../src/raft/protocol/responses.ts";
+import type { ClientResponse, ClusterInfo } from "../../src/raft/protocol/responses.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { ClientLink, ConnectionHandler } from "../../src/raft/interfaces/transport.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 const ATTEMPT_TIMEOUT_MS = 100;

@@ -1,15 +1,15 @@
 import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
-import { RaftError, rejection } from "../../src/errors.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import { RaftError, rejection } from "../../src/raft/errors.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import { failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
 import { FakeCluster } from "./support/fake-cluster.ts";
 import { seededRandom } from "../support/random.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { ProcessClock } from "./support/process-clock.ts";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 
 /** Creates three clients of one cluster. Each has its own random numbers and its own session. */
 async function setUpThree(): Promise<{

@@ -1,10 +1,10 @@
 /** Tests of real members whose wall clocks can be wrong, and of the lifetime of keys. */
 
 import { expect, onTestFinished, test } from "vitest";
-import type { Clock } from "../../src/interfaces/clock.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
-import { kvStore } from "../../src/kv/store.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
 

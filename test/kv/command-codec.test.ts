@@ -8,11 +8,11 @@ import {
   encodeCommand,
   FORMAT_VERSION,
   versionIn,
-} from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { KvMachine } from "../../src/kv/machine/machine.ts";
-import { machineQueryFrom } from "../../src/kv/protocol/queries.ts";
-import { encode } from "../../src/codec/msgpack.ts";
+} from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import { KvMachine } from "../../src/store/member/state-machine.ts";
+import { machineQueryFrom } from "../../src/store/protocol/queries.ts";
+import { encode } from "../../src/raft/codec/msgpack.ts";
 import {
   put,
   get,

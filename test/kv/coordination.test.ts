@@ -1,9 +1,9 @@
 /** Tests of locks, elections and services with a cluster of real members. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import type { HeldLock } from "../../src/kv/client/locks.ts";
-import { onAbort } from "../../src/util/scope.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import type { HeldLock } from "../../src/store/client/locks.ts";
+import { onAbort } from "../../src/raft/util/scope.ts";
 import { World } from "./support/world.ts";
 
 /** Resolves when the signal aborts. */

@@ -1,7 +1,7 @@
 /** Tests how long clients with default settings wait when their leader dies. Disks, network and time are simulated. */
 
 import { expect, test } from "vitest";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { World } from "./support/world.ts";
 
 /** Returns a link that counts its connections and frames. It drops frames after the first 1,000, so that a loop without a pause ends. */

@@ -1,7 +1,7 @@
 /** Tests which calls of a client go on while a disk is full. */
 
 import { expect, test } from "vitest";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { failureOf } from "../node/support/outcome.ts";
 import { Disks, EXHAUSTED, FULL, ROOMY } from "../support/disks.ts";
 import { World } from "./support/world.ts";

@@ -2,12 +2,12 @@
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../src/index.ts";
-import { Wait } from "../../src/interfaces/waiting.ts";
-import { versionedValueCodec } from "../../src/kv/machine/record-codecs.ts";
-import { MAX_SCANS, Scans } from "../../src/kv/machine/scans.ts";
-import { View, Views } from "../../src/kv/machine/views.ts";
-import { Allowance } from "../../src/kv/runner/allowance.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+import { Wait } from "../../src/raft/interfaces/waiting.ts";
+import { versionedValueCodec } from "../../src/store/state/record-codecs.ts";
+import { MAX_SCANS, Scans } from "../../src/store/member/scans.ts";
+import { View, Views } from "../../src/store/member/views.ts";
+import { Allowance } from "../../src/store/member/machines/allowance.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { answerOf } from "../support/waits.ts";
 import { World } from "./support/world.ts";

@@ -2,14 +2,14 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { KvMachine } from "../../src/kv/machine/machine.ts";
-import { withSessions } from "../../src/server/sessions.ts";
-import type { LoggedResult } from "../../src/server/sessions.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { SessionResult } from "../../src/protocol/sessions.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { KvMachine } from "../../src/store/member/state-machine.ts";
+import { withSessions } from "../../src/raft/server/sessions.ts";
+import type { LoggedResult } from "../../src/raft/server/sessions.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { SessionResult } from "../../src/raft/protocol/sessions.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

@@ -4,12 +4,13 @@
  */
 
 import { expect, onTestFinished, test } from "vitest";
-import { RaftNode } from "../../src/index.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { MAX_VALUE_LENGTH } from "../../src/kv/protocol/values.ts";
-import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
+import { RaftNode } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { MAX_VALUE_LENGTH } from "../../src/store/protocol/values.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
 
 test(
   "64 values of 1 MiB are written, replaced and read concurrently",

@@ -1,7 +1,7 @@
 /** Tests of a client whose cluster gets other members, and of the calls with which it changes them. */
 
 import { describe, expect, test } from "vitest";
-import { RaftError, rejection } from "../../src/errors.ts";
+import { RaftError, rejection } from "../../src/raft/errors.ts";
 import { failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
 import type { FakeCluster } from "./support/fake-cluster.ts";
 

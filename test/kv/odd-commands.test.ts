@@ -1,12 +1,12 @@
 /** Tests that the validity of a command depends only on its bytes and the format version. */
 
 import { describe, expect, test } from "vitest";
-import { isStackOverflow } from "../../src/errors.ts";
-import { KvMachine } from "../../src/kv/machine/machine.ts";
-import { decodeCommand, encodeCommand } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import { copyOf } from "../../src/kv/protocol/values.ts";
-import { decodeResult, encodeResult } from "../../src/protocol/encoded-result.ts";
+import { isStackOverflow } from "../../src/raft/errors.ts";
+import { KvMachine } from "../../src/store/member/state-machine.ts";
+import { decodeCommand, encodeCommand } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import { copyOf } from "../../src/store/protocol/values.ts";
+import { decodeResult, encodeResult } from "../../src/raft/protocol/encoded-result.ts";
 import { EXAMPLES, finish, put } from "./support/example-commands.ts";
 import { LENIENT_VALUES, nestedArrays, PLAIN_VALUES } from "./support/odd-commands.ts";
 import { putOf, withField } from "./support/odd-commands.ts";

@@ -1,10 +1,10 @@
 /** Tests clients with default settings that cannot reach the leader. Disks, network and time are simulated. */
 
 import { expect, test } from "vitest";
-import { RaftError } from "../../src/errors.ts";
-import type { ClientLink, Connection } from "../../src/interfaces/transport.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import { onAbort } from "../../src/util/scope.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { ClientLink, Connection } from "../../src/raft/interfaces/transport.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import { onAbort } from "../../src/raft/util/scope.ts";
 import { World } from "./support/world.ts";
 
 /** A link on which only the addresses in `routes` work. All others drop packets. */

@@ -1,10 +1,10 @@
 /** Tests of calls that share a log entry. */
 
 import { expect, test } from "vitest";
-import type { KvClient } from "../../src/kv/client/client.ts";
-import { encodeCommand, encodeJobPack, encodePack } from "../../src/kv/protocol/commands.ts";
-import { MAX_WAITING } from "../../src/kv/protocol/job-operations.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import { encodeCommand, encodeJobPack, encodePack } from "../../src/store/protocol/commands.ts";
+import { MAX_WAITING } from "../../src/store/protocol/job-operations.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { failure, outcome, setUp } from "./support/client.ts";
 import type { Setup } from "./support/client.ts";
 import { TestStore } from "./support/test-store.ts";

@@ -1,9 +1,9 @@
 /** Tests of clients whose cluster is started from older copies of all its disks (kubernetes#118501). */
 
 import { describe, expect, test } from "vitest";
-import { RaftClient } from "../../src/client/client.ts";
-import { withClients } from "../../src/server/with-clients.ts";
-import type { KvClient } from "../../src/kv/client/client.ts";
+import { RaftClient } from "../../src/raft/client/client.ts";
+import { withClients } from "../../src/raft/server/with-clients.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

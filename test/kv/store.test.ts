@@ -1,11 +1,11 @@
 /** Tests the whole key-value store: a client and three nodes, with a network and disks in memory. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 const IDS = ["n1", "n2", "n3"];

@@ -1,16 +1,11 @@
 /** Tests of the types of values, tables and queues. `npm run check:types` fails if a line below `@ts-expect-error` compiles. */
 
 import { assertType, expect, expectTypeOf, test } from "vitest";
-import {
-  defineMachine,
-  defineQueue,
-  MemoryNetwork,
-  memoryStorage,
-  RaftNode,
-  table as tableOf,
-} from "../../src/index.ts";
-import { KvClient, kvStore, saga } from "../../src/kv/index.ts";
-import type { KvValue, Plain } from "../../src/kv/index.ts";
+import { defineMachine, defineQueue, saga, table as tableOf } from "../../src/index.ts";
+import { MemoryNetwork, memoryStorage, RaftNode } from "../../src/raft/index.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/index.ts";
+import type { KvValue, Plain } from "../../src/index.ts";
 import { outcome, setUp } from "./support/client.ts";
 
 interface Mail {

@@ -11,14 +11,14 @@ import {
 } from "@opentelemetry/sdk-metrics";
 import { Counter } from "prom-client";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { Metrics } from "../../src/metrics/index.ts";
-import { Histogram, Metric } from "../../src/metrics/prometheus.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { Metrics } from "../../src/store/metrics/index.ts";
+import { Histogram, Metric } from "../../src/store/metrics/prometheus.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { Cluster } from "../support/cluster.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));

@@ -1,8 +1,8 @@
 /** Tests that callers of the metrics of the store cause a limited amount of work. */
 
 import { expect, test } from "vitest";
-import { toStored } from "../../src/kv/protocol/values.ts";
-import { queueMetrics, twoPhaseMetrics } from "../../src/metrics/index.ts";
+import { toStored } from "../../src/store/protocol/values.ts";
+import { queueMetrics, twoPhaseMetrics } from "../../src/store/metrics/index.ts";
 import { manualSystemTime } from "../support/strangers.ts";
 
 /** Returns a leader whose reads take `costMs`, and have the answer that `answerTo` returns for their number. */

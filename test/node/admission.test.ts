@@ -1,9 +1,9 @@
 /** Which peers a member accepts. */
 
 import { expect, test } from "vitest";
-import type { LoggedConfiguration } from "../../src/core/types.ts";
-import type { PeerIdentity } from "../../src/interfaces/transport.ts";
-import { refusalOf } from "../../src/node/members/members.ts";
+import type { LoggedConfiguration } from "../../src/raft/core/types.ts";
+import type { PeerIdentity } from "../../src/raft/interfaces/transport.ts";
+import { refusalOf } from "../../src/raft/node/members/members.ts";
 
 const SELF = { name: "a", nodeId: "a/1", address: "a:1", stateMachine: "counter" };
 

@@ -1,7 +1,7 @@
 /** Tests of how a node calls `apply` of its state machine, and how it reacts to errors and wrong results. */
 
 import { expect, test } from "vitest";
-import type { AppliedCommand } from "../../src/interfaces/state-machine.ts";
+import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { bytes, failureOf, watch } from "./support/outcome.ts";

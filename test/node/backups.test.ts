@@ -1,10 +1,10 @@
 /** Backups of running nodes, as `RaftNode.capture` returns them and as clients receive them. */
 
 import { beforeEach, expect, test } from "vitest";
-import { BackupSender } from "../../src/server/backup-sender.ts";
-import { MemberClient } from "../../src/client/index.ts";
-import { serveClient } from "../../src/server/server.ts";
-import type { CapturedState } from "../../src/interfaces/state-machine.ts";
+import { BackupSender } from "../../src/raft/server/backup-sender.ts";
+import { MemberClient } from "../../src/raft/client/index.ts";
+import { serveClient } from "../../src/raft/server/server.ts";
+import type { CapturedState } from "../../src/raft/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { ManualClock } from "../support/manual-clock.ts";

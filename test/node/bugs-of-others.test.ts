@@ -4,8 +4,8 @@
  */
 
 import { expect, test } from "vitest";
-import type { Storage } from "../../src/interfaces/storage.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import {
   change,

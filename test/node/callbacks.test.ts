@@ -4,11 +4,11 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { nameOf } from "../../src/core/founding.ts";
-import type { RaftError } from "../../src/errors.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { nameOf } from "../../src/raft/core/founding.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { bytes, Wire } from "./support/outcome.ts";

@@ -2,10 +2,14 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { compareText } from "../../src/codec/text.ts";
-import { MAX_PARTS } from "../../src/codec/verification.ts";
-import type { Checksum, StateRecord } from "../../src/interfaces/verification.ts";
-import { ChecksumBuilder, differencesOf, totalOf } from "../../src/node/verification/checksum.ts";
+import { compareText } from "../../src/raft/codec/text.ts";
+import { MAX_PARTS } from "../../src/raft/codec/verification.ts";
+import type { Checksum, StateRecord } from "../../src/raft/interfaces/verification.ts";
+import {
+  ChecksumBuilder,
+  differencesOf,
+  totalOf,
+} from "../../src/raft/node/verification/checksum.ts";
 
 function checksumOf(records: Iterable<StateRecord>): Checksum {
   const builder = new ChecksumBuilder();

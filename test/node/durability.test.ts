@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from "vitest";
-import type { RaftError } from "../../src/errors.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
 import { Cluster } from "../support/cluster.ts";
 import { bytes, failureOf, watch, Wire } from "./support/outcome.ts";
 import { diskFull, withMethods } from "./support/storage.ts";

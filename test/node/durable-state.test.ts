@@ -1,9 +1,9 @@
 /** Tests of nodes whose state machine keeps its state on disk. */
 
 import { describe, expect, test } from "vitest";
-import { withFile } from "../../src/storage/log/folder.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
-import type { DeliveryPolicy } from "../../src/transport/memory.ts";
+import { withFile } from "../../src/raft/storage/log/folder.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
+import type { DeliveryPolicy } from "../../src/raft/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
 import { DurableJournal } from "../support/durable-journal.ts";

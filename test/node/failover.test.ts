@@ -4,10 +4,10 @@
  */
 
 import { expect, onTestFinished, test } from "vitest";
-import type { Peer } from "../../src/interfaces/transport.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import type { Peer } from "../../src/raft/interfaces/transport.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import type { JournalNode } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { ManualTimers } from "../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 /** Founding and admission: members without a cluster, lost disks, different lists and foreign addresses. */
 
 import { expect, test } from "vitest";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
 import type { JournalNode } from "../support/cluster.ts";
 import { Cluster } from "../support/cluster.ts";
 import { removeFromLog } from "../support/remove-from-log.ts";

@@ -1,8 +1,8 @@
 /** Tests of members on a network that passes heartbeats, but loses large messages (k3s-io/k3s #5101). */
 
 import { expect, test } from "vitest";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
-import { encodeMessage } from "../../src/transport/messages.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
+import { encodeMessage } from "../../src/raft/transport/messages.ts";
 import { Cluster } from "../support/cluster.ts";
 import { bytes, watch, Wire } from "./support/outcome.ts";
 

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { MemoryNetwork } from "../../dist/src/transport/memory.js";
-import { fileStorage } from "../../dist/src/storage/file-storage.js";
-import { RaftNode } from "../../dist/src/node/node.js";
+import { MemoryNetwork } from "../../dist/src/raft/transport/memory.js";
+import { fileStorage } from "../../dist/src/raft/storage/file-storage.js";
+import { RaftNode } from "../../dist/src/raft/node/node.js";
 
 const [how = "log", folder = "", mebibytes = "64"] = process.argv.slice(2);
 const COMMAND_BYTES = 64 * 1024;

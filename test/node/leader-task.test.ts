@@ -1,7 +1,7 @@
 /** Tests of the option `whileLeading`. */
 
 import { expect, test } from "vitest";
-import type { LeaderTask, LedCluster } from "../../src/interfaces/state-machine.ts";
+import type { LeaderTask, LedCluster } from "../../src/raft/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { change, join, joining } from "./support/members.ts";

@@ -1,11 +1,11 @@
 /** Tests of the methods and events of a node around its life: start, status, waiting, transfer and stop. */
 
 import { expect, test } from "vitest";
-import { RaftNode } from "../../src/node/node.ts";
-import type { NodeOptions } from "../../src/node/node.ts";
-import { memoryStorage, MemoryDisk } from "../../src/storage/memory.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
-import type { MemoryTransport } from "../../src/transport/memory.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import type { NodeOptions } from "../../src/raft/node/node.ts";
+import { memoryStorage, MemoryDisk } from "../../src/raft/storage/memory.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
+import type { MemoryTransport } from "../../src/raft/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { bytes, failureOf, watch, Wire } from "./support/outcome.ts";

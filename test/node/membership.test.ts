@@ -1,9 +1,9 @@
 /** Changes of the members of a running cluster. */
 
 import { expect, test } from "vitest";
-import type { RaftError } from "../../src/errors.ts";
-import type { MemberChange } from "../../src/interfaces/members.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { MemberChange } from "../../src/raft/interfaces/members.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalNode } from "../support/cluster.ts";
 import {

@@ -1,7 +1,7 @@
 /** Members that are started from old copies of their disks stop with advice, not with `RAFT_INTERNAL`. */
 
 import { expect, test } from "vitest";
-import type { MemoryDisk } from "../../src/storage/memory.ts";
+import type { MemoryDisk } from "../../src/raft/storage/memory.ts";
 import { copyOf as copyOfDisk } from "../kv/support/copies.ts";
 import { Cluster } from "../support/cluster.ts";
 import { bytes } from "./support/outcome.ts";

@@ -1,12 +1,12 @@
 /** Tests that a node rejects invalid options by name and value before it opens anything. */
 
 import { describe, expect, test } from "vitest";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { settingsOf } from "../../src/node/options.ts";
-import type { NodeOptions } from "../../src/node/node.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { settingsOf } from "../../src/raft/node/options.ts";
+import type { NodeOptions } from "../../src/raft/node/node.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { ManualClock } from "../support/manual-clock.ts";

@@ -2,12 +2,12 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry } from "../../src/core/types.ts";
-import { RaftError } from "../../src/errors.ts";
-import type { CompletionHandler } from "../../src/interfaces/results.ts";
-import { defaultNodeLimits } from "../../src/node/options.ts";
-import type { NodeLimits } from "../../src/node/options.ts";
-import { Proposals } from "../../src/node/proposals.ts";
+import type { Entry } from "../../src/raft/core/types.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
+import { defaultNodeLimits } from "../../src/raft/node/options.ts";
+import type { NodeLimits } from "../../src/raft/node/options.ts";
+import { Proposals } from "../../src/raft/node/proposals.ts";
 
 /** Counts the outcomes of commands. */
 class OutcomeCounter {

@@ -2,8 +2,8 @@
 
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import type { RaftError } from "../../src/errors.ts";
-import type { CompletionHandler } from "../../src/interfaces/results.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalNode } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

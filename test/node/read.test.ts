@@ -2,12 +2,12 @@
 
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { RaftError } from "../../src/errors.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { Topics } from "../../src/interfaces/waiting.ts";
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { Notifier } from "../../src/raft/interfaces/waiting.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -387,10 +387,10 @@ test("rule 70: reads above the maximum number are rejected, both linearizable an
 
 test("queries that wait for a change take no places of other reads", async () => {
   const clock = new ManualClock();
-  const topics = new Topics();
+  const notifier = new Notifier();
   const node = await startSingleMember<string, string>(
     clock,
-    { ...UNUSED_METHODS, query: (query) => (query === "wait" ? topics.wait("") : "answer") },
+    { ...UNUSED_METHODS, query: (query) => (query === "wait" ? notifier.wait("") : "answer") },
     { maxReads: 1 },
   );
 
@@ -399,7 +399,7 @@ test("queries that wait for a change take no places of other reads", async () =>
     await clock.advance(100);
   }
 
-  expect(topics.count("")).toBe(3);
+  expect(notifier.count("")).toBe(3);
   expect(await clock.settle(node.read("now"))).toMatchObject({ answer: "answer" });
   await clock.settle(node.stop());
 });

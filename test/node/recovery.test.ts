@@ -1,18 +1,18 @@
 /** Creates new clusters from storages that are left, and refuses to do so if a majority still exists. */
 
 import { describe, expect, test } from "vitest";
-import type { Configuration, EntryId, LogIndex, Term } from "../../src/core/types.ts";
-import { emptySnapshot } from "../../src/interfaces/storage.ts";
-import { Call } from "../../src/node/call.ts";
-import { foundFrom, mostRecent, stateAtEnd } from "../../src/node/members/recovery.ts";
-import type { Survivor } from "../../src/node/members/recovery.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import type { SessionCommand, SessionResult } from "../../src/protocol/sessions.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+import type { Configuration, EntryId, LogIndex, Term } from "../../src/raft/core/types.ts";
+import { emptySnapshot } from "../../src/raft/interfaces/storage.ts";
+import { Call } from "../../src/raft/node/call.ts";
+import { foundFrom, mostRecent, stateAtEnd } from "../../src/raft/node/members/recovery.ts";
+import type { Survivor } from "../../src/raft/node/members/recovery.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import type { SessionCommand, SessionResult } from "../../src/raft/protocol/sessions.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

@@ -1,10 +1,10 @@
 /** When a member stops because its cluster has removed it. */
 
 import { expect, test } from "vitest";
-import type { RaftState } from "../../src/core/state.ts";
-import type { LogIndex, LoggedConfiguration } from "../../src/core/types.ts";
-import { Removal } from "../../src/node/members/membership.ts";
-import type { Settings } from "../../src/node/options.ts";
+import type { RaftState } from "../../src/raft/core/state.ts";
+import type { LogIndex, LoggedConfiguration } from "../../src/raft/core/types.ts";
+import { Removal } from "../../src/raft/node/members/membership.ts";
+import type { Settings } from "../../src/raft/node/options.ts";
 import { Cluster } from "../support/cluster.ts";
 import { change, join, membersNamed, namesIn, removed } from "./support/members.ts";
 import { watch, Wire } from "./support/outcome.ts";

@@ -1,9 +1,9 @@
 /** A member replaces its state by that of the others, while the cluster goes on. */
 
 import { describe, expect, test } from "vitest";
-import type { Backup } from "../../src/interfaces/state-machine.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+import type { Backup } from "../../src/raft/interfaces/state-machine.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { numberCodec } from "../tables/support.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 

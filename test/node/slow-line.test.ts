@@ -1,9 +1,9 @@
 /** Tests of a member behind a slow connection, on which short messages overtake entries. */
 
 import { expect, test } from "vitest";
-import { encodedSize } from "../../src/codec/log-entries.ts";
-import { isBulk } from "../../src/transport/messages.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
+import { encodedSize } from "../../src/raft/codec/log-entries.ts";
+import { isBulk } from "../../src/raft/transport/messages.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Wire } from "./support/outcome.ts";
 

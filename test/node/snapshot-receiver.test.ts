@@ -1,9 +1,9 @@
 /** Tests of `SnapshotReceiver` with chunks that arrive late or out of order. */
 
 import { expect, test } from "vitest";
-import { SnapshotReceiver } from "../../src/node/snapshots/transfer.ts";
-import { memoryStorage } from "../../src/storage/memory.ts";
-import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
+import { SnapshotReceiver } from "../../src/raft/node/snapshots/transfer.ts";
+import { memoryStorage } from "../../src/raft/storage/memory.ts";
+import type { PeerMessage, SnapshotChunk } from "../../src/raft/interfaces/transport.ts";
 import { snapshotAt } from "../core/support/say.ts";
 
 function chunkOf(index: number, chunk: number, term = 3): SnapshotChunk {

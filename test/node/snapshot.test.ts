@@ -1,8 +1,8 @@
 /** Tests of snapshots: when a node takes them, how it sends them, and that it deletes them from the disk. */
 
 import { describe, expect, test } from "vitest";
-import { MAX_CHUNK_BYTES } from "../../src/interfaces/storage.ts";
-import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
+import { MAX_CHUNK_BYTES } from "../../src/raft/interfaces/storage.ts";
+import type { PeerMessage, SnapshotChunk } from "../../src/raft/interfaces/transport.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { ClusterOptions, JournalNode, JournalOptions } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

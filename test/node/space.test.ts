@@ -1,8 +1,8 @@
 /** Tests what members do when the space on their disks runs out. */
 
 import { expect, test } from "vitest";
-import type { RaftError } from "../../src/errors.ts";
-import type { ReclaimEffort } from "../../src/interfaces/state-machine.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { ReclaimEffort } from "../../src/raft/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { ClusterOptions } from "../support/cluster.ts";
 import { Disks, EXHAUSTED, FULL, LOW, MIB, ROOMY } from "../support/disks.ts";

@@ -2,11 +2,11 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { RaftClient, withClients } from "../../src/client/index.ts";
-import { checkOf } from "../../src/dashboard/members.ts";
-import { jsonCommand, jsonState } from "../../src/interfaces/json-state.ts";
-import type { ClientLink } from "../../src/interfaces/transport.ts";
-import { Metrics } from "../../src/metrics/index.ts";
+import { RaftClient, withClients } from "../../src/raft/client/index.ts";
+import { checkOf } from "../../src/tools/dashboard/members.ts";
+import { jsonCommand, jsonState } from "../../src/raft/interfaces/json-state.ts";
+import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { Metrics } from "../../src/store/metrics/index.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 import type { Ledger } from "./support/ledger.ts";

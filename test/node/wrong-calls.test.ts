@@ -4,7 +4,7 @@
  */
 
 import { expect, onTestFinished, test } from "vitest";
-import type { RaftNode } from "../../src/node/node.ts";
+import type { RaftNode } from "../../src/raft/node/node.ts";
 import { Cluster } from "../support/cluster.ts";
 
 /** The methods of a node without types, as a JavaScript program sees them. */

@@ -1,12 +1,12 @@
 /** Commands and sequences of requests that need much memory. */
 
-import { encodeCommand, STORE_NAME } from "../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../src/kv/protocol/commands.ts";
-import type { TransactionOperation } from "../../src/kv/protocol/transactions.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import { TcpTransport } from "../../src/transport/tcp.ts";
+import { encodeCommand, STORE_NAME } from "../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { TransactionOperation } from "../../src/store/protocol/transactions.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { flatList, nestedArrays, putOf, withField } from "../kv/support/odd-commands.ts";
 import { forEach, long, MIB, proposal, times } from "./small-heap.ts";
 import type { Clients, SmallMember } from "./small-heap.ts";

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../src/index.ts";
 import type { Connected, ConnectOptions } from "../../src/index.ts";
-import type { KvClient } from "../../src/kv/index.ts";
-import { createSecret, createToken } from "../../src/transport/tcp.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
 import {
   clusterArguments,
   endpointsFrom,

@@ -10,11 +10,11 @@ import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
 import { commands, hard, identity, write } from "../storage/support.ts";
 
-const DIST = new URL("../../dist/src/storage/", import.meta.url).href;
+const DIST = new URL("../../dist/src/raft/storage/", import.meta.url).href;
 const LAST_INDEX = 20;
 const SEGMENT_BYTES = 64 * 1024;
 const OTHER_USER = 65_534;

@@ -9,9 +9,9 @@ import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
-import type { LocalCluster } from "../../src/cli/local-cluster/cluster.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { MEMBER_IDS } from "../../src/tools/cli/local-cluster/cluster.ts";
+import type { LocalCluster } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { Workload } from "./workload.ts";
 import { PATIENCE_MS, QUICK, runningCluster } from "../cli/support.ts";
 

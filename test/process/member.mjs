@@ -1,11 +1,11 @@
 /** A member in its own process. Its parent calls methods of the node and receives its log over the IPC channel. Uses the built package. */
 
 import { join } from "node:path";
-import { kvStore } from "../../dist/src/kv/store.js";
-import { RaftNode } from "../../dist/src/node/node.js";
-import { fileStorage } from "../../dist/src/storage/file-storage.js";
-import { levelTables } from "../../dist/src/tables/level.js";
-import { TcpTransport } from "../../dist/src/transport/tcp.js";
+import { kvStore } from "../../dist/src/store/member/kv-store.js";
+import { RaftNode } from "../../dist/src/raft/node/node.js";
+import { fileStorage } from "../../dist/src/raft/storage/file-storage.js";
+import { levelTables } from "../../dist/src/raft/tables/level.js";
+import { TcpTransport } from "../../dist/src/raft/transport/tcp.js";
 
 const { folder, ...options } = JSON.parse(process.argv[2]);
 const log = (line) => process.connected && process.send({ line }, () => undefined);

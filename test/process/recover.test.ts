@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort, MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import { freeBasePort, MEMBER_IDS } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import {
   PATIENCE_MS,
   Program,

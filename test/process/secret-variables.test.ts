@@ -4,7 +4,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect, embed } from "../../src/index.ts";
-import { createSecret, createToken, TcpClientLink } from "../../src/transport/tcp.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { clusterArguments, freePorts, Program, quorate, temporaryFolder } from "../cli/support.ts";
 import { certificate } from "../transport/fixtures.ts";
 

@@ -3,13 +3,14 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../src/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { connect, embed } from "../../src/index.ts";
-import { createSecret, createToken } from "../../src/transport/tcp.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../cli/support.ts";
 import { FakeSource, Gate, refuse } from "../kv/support/fake-source.ts";
 import { loggerFor, order } from "../kv/two-phase/shop.ts";
 import { Machines } from "./machines.ts";
+import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
 
 const PATIENT = { timeout: PATIENCE_MS, interval: 20 };
 
@@ -45,7 +46,7 @@ test.each(Object.entries(WAYS))(
     const client = connect({ endpoints: [machines.address("n1")], timeoutMs: 100_000, logger });
     onTestFinished(() => client.close());
     const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
-    const orders = client.twoPhase("orders", { a, b });
+    const orders = twoPhase(client, "orders", { a, b });
     b.before.commit = refuse;
     await orders.run(order);
     const undecided = orders.run((tx) => order(tx).then(gate.wait));
@@ -63,7 +64,7 @@ test.each(Object.entries(WAYS))(
     b.before = {};
     void orders.recover({ intervalMs: 20 });
 
-    await expect.poll(() => client.listTwoPhase(), PATIENT).toEqual([]);
+    await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
     await expect.poll(() => warnings, PATIENT).toHaveLength(1);
     expect(warnings[0]).toMatch(`source.commit("${lost.id}")`);
     expect([a.rows.length, b.rows.length, ...b.changes.keys()]).toEqual([2, 1, lost.id]);
@@ -77,7 +78,7 @@ test("two-phase rule 9: after recover, a decision that may never have been commi
   const endpoints = [machines.address("n1")];
   await using client = connect({ endpoints, timeoutMs: 100_000, logger: loggerFor(warnings) });
   const [a, b] = [new FakeSource(), new FakeSource()];
-  const orders = client.twoPhase("orders", { a, b });
+  const orders = twoPhase(client, "orders", { a, b });
   a.before.commit = b.before.commit = refuse;
   await orders.run(order);
   const { id } = await orders.run(order);
@@ -91,11 +92,11 @@ test("two-phase rule 9: after recover, a decision that may never have been commi
 
   void orders.recover({ intervalMs: 20 });
 
-  await expect.poll(() => client.listTwoPhase(), PATIENT).toMatchObject([{ id }]);
+  await expect.poll(() => listTwoPhase(client), PATIENT).toMatchObject([{ id }]);
   await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`abort("${id}")`)]);
   expect([a.rows, b.rows, ...b.changes.keys()]).toEqual([["row"], ["row"], id]);
   await b.abort(id);
-  await expect.poll(() => client.listTwoPhase(), PATIENT).toEqual([]);
+  await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
 }, 120_000);
 
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
@@ -106,7 +107,7 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
   const endpoints = [machines.address("n1"), machines.address("n2")];
   await using old = connect({ endpoints, timeoutMs: PATIENCE_MS });
   b.before.commit = refuse;
-  const { id } = await old.twoPhase("orders", { a, b }).run(order);
+  const { id } = await twoPhase(old, "orders", { a, b }).run(order);
   await Promise.all(["n1", "n2"].map((name) => machines.member(name).end()));
   await succeed("recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2");
   await machines.start("n3", "n1", "n2", "n3");
@@ -119,7 +120,7 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
   });
   const manual = Object.assign(b, { manualCommands: (each: string) => `RESOLVE ${each}` });
 
-  void client.twoPhase("orders", { a, b: manual }).recover();
+  void twoPhase(client, "orders", { a, b: manual }).recover();
 
   await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`RESOLVE ${id}`)]);
   expect([...b.changes.keys()]).toEqual([id]);
@@ -139,8 +140,8 @@ test("an application with a token recovers the transaction of an embedded member
   await using shop = connect({ endpoints: [address], secret: token, timeoutMs: PATIENCE_MS });
   const [a, b] = [new FakeSource(), new FakeSource()];
   b.before = { commit: refuse, abort: refuse };
-  await member.twoPhase("orders", { a, b }).run(order);
-  const orders = shop.twoPhase("orders", { a, b });
+  await twoPhase(member, "orders", { a, b }).run(order);
+  const orders = twoPhase(shop, "orders", { a, b });
   await expect(orders.run((tx) => order(tx).then(refuse))).rejects.toThrow("connection refused");
 
   b.before = {};

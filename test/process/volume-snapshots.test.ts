@@ -3,8 +3,8 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { MEMBER_IDS } from "../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import { MEMBER_IDS } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../cli/support.ts";
 import { Machines } from "./machines.ts";
 

@@ -4,11 +4,11 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { LogIndex } from "../../src/core/types.ts";
-import { isRaftError, RaftError } from "../../src/errors.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { TcpClientLink } from "../../src/transport/tcp.ts";
+import type { LogIndex } from "../../src/raft/core/types.ts";
+import { isRaftError, RaftError } from "../../src/raft/errors.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { Ledger, tokenText } from "./ledger.ts";
 import type { WriteOutcome } from "./ledger.ts";
 

@@ -1,11 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { MAX_CLIENT_FRAME_BYTES } from "../../src/protocol/responses.ts";
-import { decodeRequests, encodeRequests } from "../../src/protocol/requests.ts";
-import type { ClientRequest, RequestBody } from "../../src/protocol/requests.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { isRaftError } from "../../src/errors.ts";
-import { encode } from "../../src/codec/msgpack.ts";
+import { MAX_CLIENT_FRAME_BYTES } from "../../src/raft/protocol/responses.ts";
+import { decodeRequests, encodeRequests } from "../../src/raft/protocol/requests.ts";
+import type { ClientRequest, RequestBody } from "../../src/raft/protocol/requests.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { isRaftError } from "../../src/raft/errors.ts";
+import { encode } from "../../src/raft/codec/msgpack.ts";
 import { range } from "../kv/support/histories.ts";
 import { rawFrame, requestFrame } from "../kv/support/request-frame.ts";
 

@@ -1,17 +1,17 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encode } from "../../src/codec/msgpack.ts";
-import { RaftError } from "../../src/errors.ts";
+import { encode } from "../../src/raft/codec/msgpack.ts";
+import { RaftError } from "../../src/raft/errors.ts";
 import {
   decodeResponses,
   encodeResponses,
   MAX_ADDRESSES,
   MAX_CLIENT_FRAME_BYTES,
   PROTOCOL_VERSION,
-} from "../../src/protocol/responses.ts";
-import { packStatus, statusFrom } from "../../src/protocol/status.ts";
-import type { RemoteStatus } from "../../src/protocol/status.ts";
-import type { ClientResponse, ClusterInfo } from "../../src/protocol/responses.ts";
+} from "../../src/raft/protocol/responses.ts";
+import { packStatus, statusFrom } from "../../src/raft/protocol/status.ts";
+import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
+import type { ClientResponse, ClusterInfo } from "../../src/raft/protocol/responses.ts";
 
 const id = fc.integer({ min: 0, max: 2 ** 40 });
 

@@ -5,8 +5,8 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Caller } from "../../src/interfaces/transport.ts";
-import { KvClient } from "../../src/kv/client/client.ts";
+import type { Caller } from "../../src/raft/interfaces/transport.ts";
+import { KvClient } from "../../src/store/client/client.ts";
 import {
   attributed,
   commands,
@@ -14,25 +14,25 @@ import {
   encodeCommand,
   FORMAT_VERSION,
   stamped,
-} from "../../src/kv/protocol/commands.ts";
-import type { CommandType, KvCommand } from "../../src/kv/protocol/commands.ts";
-import { defineMachine, table } from "../../src/kv/protocol/machines.ts";
-import { queries } from "../../src/kv/protocol/queries.ts";
-import type { MachineQuery } from "../../src/kv/protocol/queries.ts";
-import { encodeAsApplication, storeRights } from "../../src/kv/rights.ts";
-import { storeOfBuild } from "../../src/kv/store.ts";
-import { decode } from "../../src/codec/msgpack.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { encodeMemberRequest, KINDS } from "../../src/protocol/requests.ts";
-import type { ClientRequest, MemberRequest } from "../../src/protocol/requests.ts";
-import { decodeResponses } from "../../src/protocol/responses.ts";
-import type { ClientResponse } from "../../src/protocol/responses.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import type { SessionCommand } from "../../src/protocol/sessions.ts";
-import { membersFrom } from "../../src/protocol/status.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
+} from "../../src/store/protocol/commands.ts";
+import type { CommandType, KvCommand } from "../../src/store/protocol/commands.ts";
+import { defineMachine, table } from "../../src/store/protocol/machines.ts";
+import { queries } from "../../src/store/protocol/queries.ts";
+import type { MachineQuery } from "../../src/store/protocol/queries.ts";
+import { encodeAsApplication, storeRights } from "../../src/store/member/command-roles.ts";
+import { storeOfBuild } from "../../src/store/member/kv-store.ts";
+import { decode } from "../../src/raft/codec/msgpack.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { encodeMemberRequest, KINDS } from "../../src/raft/protocol/requests.ts";
+import type { ClientRequest, MemberRequest } from "../../src/raft/protocol/requests.ts";
+import { decodeResponses } from "../../src/raft/protocol/responses.ts";
+import type { ClientResponse } from "../../src/raft/protocol/responses.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import type { SessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { membersFrom } from "../../src/raft/protocol/status.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { EXAMPLES } from "../kv/support/example-commands.ts";
 import { allPlaces, commandsWithLease } from "../kv/support/lease-places.ts";
 import { requestFrame } from "../kv/support/request-frame.ts";

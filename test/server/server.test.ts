@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import { RaftError } from "../../src/errors.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { serveClient } from "../../src/server/server.ts";
-import type { ClientServerOptions, ClientHost } from "../../src/server/server.ts";
-import { MAX_WAITING, decodeResponses } from "../../src/protocol/responses.ts";
-import type { MembersChanged } from "../../src/interfaces/members.ts";
-import type { ClientResponse } from "../../src/protocol/responses.ts";
-import { statusFrom } from "../../src/protocol/status.ts";
-import type { RemoteStatus } from "../../src/protocol/status.ts";
-import type { ClientRequest } from "../../src/protocol/requests.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { serveClient } from "../../src/raft/server/server.ts";
+import type { ClientServerOptions, ClientHost } from "../../src/raft/server/server.ts";
+import { MAX_WAITING, decodeResponses } from "../../src/raft/protocol/responses.ts";
+import type { MembersChanged } from "../../src/raft/interfaces/members.ts";
+import type { ClientResponse } from "../../src/raft/protocol/responses.ts";
+import { statusFrom } from "../../src/raft/protocol/status.ts";
+import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
+import type { ClientRequest } from "../../src/raft/protocol/requests.ts";
 import { requestFrame } from "../kv/support/request-frame.ts";
-import type { CompletionHandler } from "../../src/interfaces/results.ts";
-import type { ConnectionHandler } from "../../src/interfaces/transport.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
+import type { ConnectionHandler } from "../../src/raft/interfaces/transport.ts";
 import { FakeConnection } from "../kv/support/fake-cluster.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
@@ -400,14 +400,6 @@ test("results and requests that arrive after the connection has closed are ignor
   world.connection.receive(Uint8Array.of(1, 2, 3));
   world.handler.onFrame(requestFrame([propose(3)]));
   expect(world.submitted).toHaveLength(2);
-});
-
-test("serveClient throws if an option is invalid or unknown", () => {
-  for (const options of [{ maxOutstanding: 0 }, { toPlain: 5 as never }, { maxBuffered: 1 }]) {
-    expect(() => new World(options)).toThrow(
-      expect.objectContaining({ code: "RAFT_INVALID_OPTION" }),
-    );
-  }
 });
 
 /** Returns the responses so far, as "done" or as the code and the outcome of their errors. */

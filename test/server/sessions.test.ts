@@ -1,15 +1,15 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import type { SessionResult } from "../../src/protocol/sessions.ts";
-import { withSessions } from "../../src/server/sessions.ts";
-import type { LoggedResult, SessionOptions } from "../../src/server/sessions.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import type { KvResult } from "../../src/kv/protocol/commands.ts";
-import { KvMachine } from "../../src/kv/machine/machine.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { stateMachineConformance } from "../../src/testing/state-machine-conformance.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import type { SessionResult } from "../../src/raft/protocol/sessions.ts";
+import { withSessions } from "../../src/raft/server/sessions.ts";
+import type { LoggedResult, SessionOptions } from "../../src/raft/server/sessions.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import type { KvResult } from "../../src/store/protocol/commands.ts";
+import { KvMachine } from "../../src/store/member/state-machine.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { stateMachineConformance } from "../../src/raft/conformance/state-machine.ts";
 import { command, range, sample } from "../kv/support/histories.ts";
 
 /** The key of all sessions, unless a test uses another one. */

@@ -17,12 +17,12 @@ import { temporaryFolder } from "../cli/support.ts";
 const COMPILER = `
   const fs = require("node:fs");
   console.log("compiled");
-  fs.cpSync("src/cli/main.ts", "dist/src/cli/main.js");
-  process.exitCode = fs.readFileSync("src/cli/main.ts", "utf8") === "wrong" ? 2 : 0;`;
+  fs.cpSync("src/tools/cli/main.ts", "dist/src/tools/cli/main.js");
+  process.exitCode = fs.readFileSync("src/tools/cli/main.ts", "utf8") === "wrong" ? 2 : 0;`;
 
 async function smallProject() {
   const folder = await temporaryFolder();
-  const program = join(folder, "dist/src/cli/main.js");
+  const program = join(folder, "dist/src/tools/cli/main.js");
   // Like a file that is put back from a copy, it seems older than each build.
   const write = (name: string, text: string): void => {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
@@ -43,9 +43,9 @@ async function smallProject() {
 test("a build compiles only if a source, a setting or a result has changed, or the last build has failed", async () => {
   const { folder, program, write, build } = await smallProject();
 
-  write("src/cli/main.ts", "one");
+  write("src/tools/cli/main.ts", "one");
   expect([build(), build()]).toEqual(["compiled one", "skipped"]);
-  write("src/cli/main.ts", "two");
+  write("src/tools/cli/main.ts", "two");
   expect(build()).toBe("compiled two");
   write("tsconfig.json", "{}");
   expect(build()).toBe("compiled two");
@@ -54,21 +54,28 @@ test("a build compiles only if a source, a setting or a result has changed, or t
   expect(readFileSync(join(folder, "dist/src/page/style.css"), "utf8")).toBe("a {}");
   rmSync(program);
   expect(build()).toBe("compiled two");
-  write("src/cli/main.ts", "wrong");
+  write("src/tools/cli/main.ts", "wrong");
   expect([build(), build()]).toEqual(["failed", "failed"]);
 });
 
 test("a build removes the results of former sources, and the declarations that no entry point imports", async () => {
   const { folder, write, build } = await smallProject();
   write("package.json", '{ "exports": { ".": { "types": "./dist/src/index.d.ts" } } }');
-  write("src/cli/main.ts", "one");
+  write("src/tools/cli/main.ts", "one");
   write("dist/src/index.d.ts", '/** import "./example.ts" */\nexport * from "./a.ts";');
   write("dist/src/a.d.ts", 'export type A = import("./b.ts").B;');
-  for (const name of ["b.d.ts", "cli/main.d.ts", "cli/main.js.map", "former.js"])
+  for (const name of ["b.d.ts", "tools/cli/main.d.ts", "tools/cli/main.js.map", "former.js"])
     write(`dist/src/${name}`, "");
 
   build();
 
   const names = readdirSync(join(folder, "dist/src"), { recursive: true, encoding: "utf8" });
-  expect(names.toSorted()).toEqual(["a.d.ts", "b.d.ts", "cli", "cli/main.js", "index.d.ts"]);
+  expect(names.toSorted()).toEqual([
+    "a.d.ts",
+    "b.d.ts",
+    "index.d.ts",
+    "tools",
+    "tools/cli",
+    "tools/cli/main.js",
+  ]);
 });

@@ -11,7 +11,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { TcpClientLink, type TlsOptions } from "../../src/transport/tcp.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { type TlsOptions } from "../../src/raft/transport/tls.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 import { serviceFor, SHOP } from "../embedding/application.ts";
 import { strangers } from "../support/strangers.ts";
@@ -83,7 +84,12 @@ async function startCluster(
       "--peers",
       peers,
     ];
-    const operands = [...options, "node_modules/quorate/dist/src/cli/main.js", ...member, ...more];
+    const operands = [
+      ...options,
+      "node_modules/quorate/dist/src/tools/cli/main.js",
+      ...member,
+      ...more,
+    ];
     const child = spawn(program, operands, { cwd: app, env: ENV, stdio: "ignore" });
     const ended = once(child, "exit");
     onTestFinished(async () => {

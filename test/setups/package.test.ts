@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { embed } from "../../src/index.ts";
-import { silentLogger } from "../../src/interfaces/logger.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
@@ -78,8 +78,8 @@ describe("the packed files", () => {
       typeof entry === "string" ? entry : Object.values(entry),
     );
     const others = [
-      "dist/src/embed/thread.js",
-      "dist/src/dashboard/page/index.html",
+      "dist/src/store/embed/thread-main.js",
+      "dist/src/tools/dashboard/page/index.html",
       "dist/sim/report/page/script.js",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
@@ -103,23 +103,41 @@ describe("the code that a program loads", () => {
     const session = new (await import("node:inspector")).Session();
     session.connect();
     session.on("Debugger.scriptParsed", ({ params }) => console.log(params.url));
-    session.post("Debugger.enable");`;
+    session.post("Debugger.enable");
+    console.log(process.report.getReport().sharedObjects.join("\\n"));`;
 
-  const PARTS = { LevelDB: "/classic-level/", koffi: "/koffi/", simulator: "/dist/sim/" };
+  const PARTS = {
+    LevelDB: /\/classic-level\//,
+    koffi: /\/koffi\//,
+    "native code": /\.node$/,
+    simulator: /\/dist\/sim\//,
+    library: /\/dist\/src\/raft\/(core|node|storage)\//,
+    member: /\/dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
+    "two-phase commit": /\/dist\/src\/store\/two-phase\//,
+    store: /\/dist\/src\/store\//,
+  };
 
-  async function partsLoadedBy(program: string): Promise<string[]> {
-    const scripts = await outputOf(
-      process.execPath,
-      "--input-type=module",
-      "--eval",
-      program + LIST_SCRIPTS,
+  /** Returns the names of the parts that a program loads, and its number of files from `src`. */
+  async function loadedBy(program: string): Promise<{ parts: string[]; files: number }> {
+    const options = ["--input-type=module", "--eval", program + LIST_SCRIPTS];
+    const paths = (await outputOf(process.execPath, ...options)).split("\n");
+    const parts = Object.entries(PARTS).flatMap(([name, pattern]) =>
+      paths.some((path) => pattern.test(path)) ? name : [],
     );
-    return Object.entries(PARTS).flatMap(([name, folder]) =>
-      scripts.includes(folder) ? name : [],
-    );
+    return { parts, files: paths.filter((path) => path.includes("/dist/src/")).length };
   }
 
-  test("a client that writes and reads loads neither LevelDB nor koffi nor the simulator", async () => {
+  /** Each import of version 0.2.0 has loaded so many files. */
+  const FORMER_FILES = 253;
+
+  test("quorate/raft loads only the library", async () => {
+    const { parts, files } = await loadedBy('import "quorate/raft";');
+
+    expect(parts).toEqual(["library"]);
+    expect(files).toBeLessThanOrEqual(0.45 * FORMER_FILES);
+  });
+
+  test("a client that writes and reads loads no native code and no code of a member", async () => {
     const address = `127.0.0.1:${await freePorts()}`;
     const data = await temporaryFolder();
     const db = await embed({
@@ -132,20 +150,19 @@ describe("the code that a program loads", () => {
     onTestFinished(() => db.close());
     await db.ready();
 
-    const parts = await partsLoadedBy(`
+    const { parts, files } = await loadedBy(`
       import { connect } from "quorate";
-      import "quorate/client";
-      import "quorate/kv";
       const db = connect({ endpoints: ["${address}"], timeoutMs: 30_000 });
       await db.put("key", 1);
       await db.get("key");
       await db.close();`);
 
-    expect(parts).toEqual([]);
+    expect(parts).toEqual(["store"]);
+    expect(files).toBeLessThanOrEqual(0.5 * FORMER_FILES);
   });
 
-  test("a program with a member and a simulation loads all three", async () => {
-    const parts = await partsLoadedBy(`
+  test("a program with a member and a simulation loads all parts", async () => {
+    const { parts } = await loadedBy(`
       import { embed } from "quorate";
       import "quorate/sim";
       const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });

@@ -7,8 +7,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { simulate } from "../../sim/custom/index.ts";
-import { jsonCommand, jsonState } from "../../src/index.ts";
-import { stateMachineConformance } from "../../src/testing/index.ts";
+import { jsonCommand, jsonState } from "../../src/raft/index.ts";
+import { stateMachineConformance } from "../../src/store/testing/index.ts";
 import { temporaryFolder } from "../cli/support.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -34,7 +34,7 @@ function useFakeTimers(): void {
 
 test("the sorted map works if vitest transforms the package, as it does with a linked one", async () => {
   // Because of the query, vitest loads this file itself, even if other tests use the built code.
-  const path = "../../src/util/sorted-map.ts?source";
+  const path = "../../src/raft/util/sorted-map.ts?source";
   const { SortedMap } = await import(path);
   expect(new SortedMap([[1, "a"]]).get(1)).toBe("a");
 });
@@ -65,8 +65,8 @@ async function openIn(library: string, options: readonly string[] = []): Promise
   const script = join(folder, "open.mjs");
   await writeFile(
     script,
-    `import { fileStorage } from "${library}/dist/src/storage/index.js";
-     import { levelTables } from "${library}/dist/src/tables/index.js";
+    `import { fileStorage } from "${library}/dist/src/raft/index.js";
+     import { levelTables } from "${library}/dist/src/raft/tables/index.js";
      const print = ({ code, message }) => console.log(code, message);
      await fileStorage("${folder}/data").open({ clusterId: "c", name: "n1", stateMachine: "m", newStoreId: "0".repeat(32) }).catch(print);
      await levelTables("${folder}/state").durable.open("store").catch(print);

@@ -5,7 +5,7 @@ import { runApplication } from "../../sim/cluster/run.ts";
 import { kvApplicationOf } from "../../sim/kv/application.ts";
 import { generate } from "../../sim/schedule/generate.ts";
 import type { Schedule } from "../../sim/schedule/schedule.ts";
-import { FORMAT_VERSION } from "../../src/kv/protocol/commands.ts";
+import { FORMAT_VERSION } from "../../src/store/protocol/commands.ts";
 
 /** Runs a schedule. Returns how often a leader has proposed a higher format version. */
 async function raisesIn(schedule: Schedule): Promise<number> {

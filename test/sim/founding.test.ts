@@ -59,7 +59,7 @@ test.each([
   try {
     takeSources(root, folder);
     symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-    mutate(folder, [{ file: "src/core/founding.ts", find, replace }]);
+    mutate(folder, [{ file: "src/raft/core/founding.ts", find, replace }]);
     const url = pathToFileURL(join(folder, "sim", "model-checker", "founding.ts")).href;
     const changed = (await import(url)) as { exploreFounding: typeof exploreFounding };
     const setup = { lists: [["ab"], ["ab"]], crashes: 0, wipes, attempts: 2 };

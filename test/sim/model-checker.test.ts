@@ -16,7 +16,7 @@ import { Worlds } from "../../sim/model-checker/world.ts";
 import type { World } from "../../sim/model-checker/world.ts";
 import { beginningOf } from "../../sim/model-checker/beginning.ts";
 import type { Setup } from "../../sim/model-checker/beginning.ts";
-import type { Message } from "../../src/core/message.ts";
+import type { Message } from "../../src/raft/core/message.ts";
 import { takeSources } from "../../sim/mutants/build.ts";
 import { mutate, readMutants } from "../../sim/mutants/mutant.ts";
 import type { Change } from "../../sim/mutants/mutant.ts";
@@ -88,7 +88,7 @@ test("rule 73: a lost disk leads to a second leader or loses a committed entry o
   const change = { before: [0, 1, 2], after: [0, 2] };
   const find = "  return configurationOf(state).voters.length > 0;";
   const changed = await copyWith("empty-disk", [
-    { file: "src/core/election.ts", find, replace: "  return true;" },
+    { file: "src/raft/core/election.ts", find, replace: "  return true;" },
   ]);
   for (const [setup, message] of [
     [setupOf(3, { timeouts: 2, wipes: 1 }), /^n\d and n\d both lead term 1$/],
@@ -106,7 +106,7 @@ test("rule 109: the news that a leader is gone violates no property, unless a fo
   const setup = { ...setupOf(2, { timeouts: 3 }), options: { preVote: true, checkQuorum: true } };
   const find = "  state.stickyUntil = state.promisedUntil;";
   const changed = await copyWith("gone", [
-    { file: "src/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
+    { file: "src/raft/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
   ]);
   const { found } = changed.explore(setup);
   expect(found && changed.storyOf(setup, found)).toMatch(/n\d is told that n\d is gone\n +Then S0/);

@@ -28,10 +28,14 @@ describe("mutants", () => {
 
   test("mutate names the file if the text to replace is missing", () => {
     const own = join(folder, "moved");
-    cpSync(join(root, "src/core/quorum.ts"), join(own, "src/core/quorum.ts"));
-    const change = { file: "src/core/quorum.ts", find: "return count / 3;", replace: "return 1;" };
+    cpSync(join(root, "src/raft/core/quorum.ts"), join(own, "src/raft/core/quorum.ts"));
+    const change = {
+      file: "src/raft/core/quorum.ts",
+      find: "return count / 3;",
+      replace: "return 1;",
+    };
     expect(() => mutate(own, [change])).toThrow(
-      /src\/core\/quorum\.ts must contain this text once, not 0 times/,
+      /src\/raft\/core\/quorum\.ts must contain this text once, not 0 times/,
     );
   });
 });

@@ -6,9 +6,9 @@ import { oddCommand, oddQuery } from "../../sim/kv/odd-requests.ts";
 import { runSchedule } from "../../sim/kv/run.ts";
 import { generate } from "../../sim/schedule/generate.ts";
 import { Rng } from "../../sim/util/random.ts";
-import { decode } from "../../src/codec/msgpack.ts";
-import { commands, decodeCommand } from "../../src/kv/protocol/commands.ts";
-import { machineQueryFrom, queries } from "../../src/kv/protocol/queries.ts";
+import { decode } from "../../src/raft/codec/msgpack.ts";
+import { commands, decodeCommand } from "../../src/store/protocol/commands.ts";
+import { machineQueryFrom, queries } from "../../src/store/protocol/queries.ts";
 
 const material = {
   rng: new Rng(1, "test"),

@@ -2,9 +2,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import { MemoryDisk, memoryStorage } from "../../src/storage/memory.ts";
-import { storageConformance } from "../../src/testing/storage-conformance.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
+import { storageConformance } from "../../src/raft/conformance/storage.ts";
 
 describe("a memory storage", () => {
   test.each(

@@ -2,10 +2,10 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import type { SpaceSettings } from "../../src/storage/log/disk-meter.ts";
-import { withFile } from "../../src/storage/log/folder.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
+import type { SpaceSettings } from "../../src/raft/storage/log/disk-meter.ts";
+import { withFile } from "../../src/raft/storage/log/folder.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
 import { MIB } from "../support/disks.ts";
 import { commands, identity, snapshotAt, write } from "./support.ts";
 

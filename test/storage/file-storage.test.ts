@@ -21,12 +21,12 @@ import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { Metrics } from "../../src/metrics/index.ts";
-import { fileStorage } from "../../src/storage/file-storage.ts";
-import { encodeBlock } from "../../src/codec/blocks.ts";
-import { FileFolder } from "../../src/storage/log/file-folder.ts";
-import { encode } from "../../src/codec/msgpack.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
+import { Metrics } from "../../src/store/metrics/index.ts";
+import { fileStorage } from "../../src/raft/storage/file-storage.ts";
+import { encodeBlock } from "../../src/raft/codec/blocks.ts";
+import { FileFolder } from "../../src/raft/storage/log/file-folder.ts";
+import { encode } from "../../src/raft/codec/msgpack.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
 import { Rng } from "../../sim/util/random.ts";
 import { commands, hard, identity, snapshotAt, write } from "./support.ts";
 
@@ -311,7 +311,7 @@ describe("the disk space of a storage", () => {
  */
 const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const ROUNDS = 5;
-const MODULE = new URL("../../dist/src/storage/file-storage.js", import.meta.url).href;
+const MODULE = new URL("../../dist/src/raft/storage/file-storage.js", import.meta.url).href;
 
 /**
  * Writes one entry after the other until it is killed, and prints their indexes. Every tenth write cuts off two entries before

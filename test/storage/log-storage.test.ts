@@ -1,10 +1,10 @@
 /** Tests of the log storage: the order of its writes, its reactions to failures, its guard and its snapshots. */
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { SnapshotMeta, Write } from "../../src/core/types.ts";
-import type { RaftError } from "../../src/errors.ts";
-import type { OpenedStorage } from "../../src/interfaces/storage.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
+import type { SnapshotMeta, Write } from "../../src/raft/core/types.ts";
+import type { RaftError } from "../../src/raft/errors.ts";
+import type { OpenedStorage } from "../../src/raft/interfaces/storage.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
 import { FaultyDisk } from "../support/faulty-disk.ts";
 import type { Call, Crash, Fate } from "../support/faulty-disk.ts";
 import { seededRandom } from "../support/random.ts";

@@ -12,11 +12,11 @@ import type {
   LoggedConfiguration,
   SnapshotMeta,
   Write,
-} from "../../src/core/types.ts";
-import { RaftError } from "../../src/errors.ts";
-import type { OpenedStorage } from "../../src/interfaces/storage.ts";
-import { emptySnapshot } from "../../src/interfaces/storage.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
+} from "../../src/raft/core/types.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { OpenedStorage } from "../../src/raft/interfaces/storage.ts";
+import { emptySnapshot } from "../../src/raft/interfaces/storage.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
 import { FaultyDisk } from "../support/faulty-disk.ts";
 import type { Call, Crash, Fate } from "../support/faulty-disk.ts";
 import { seededRandom } from "../support/random.ts";

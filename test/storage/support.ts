@@ -1,15 +1,15 @@
 /** Creates writes, entries and identities for tests of storages. */
 
-import type { FoundingRecord } from "../../src/core/founding.ts";
+import type { FoundingRecord } from "../../src/raft/core/founding.ts";
 import type {
   CommandEntry,
   ConfigurationEntry,
   HardState,
   SnapshotMeta,
   Write,
-} from "../../src/core/types.ts";
-import { emptySnapshot } from "../../src/interfaces/storage.ts";
-import type { StorageIdentity } from "../../src/interfaces/storage.ts";
+} from "../../src/raft/core/types.ts";
+import { emptySnapshot } from "../../src/raft/interfaces/storage.ts";
+import type { StorageIdentity } from "../../src/raft/interfaces/storage.ts";
 
 export const identity: StorageIdentity = {
   clusterId: "cluster",

@@ -1,7 +1,7 @@
 /** Tests of `WritePace`, which decides whether a write may block the event loop. */
 
 import { expect, test } from "vitest";
-import { WritePace } from "../../src/storage/log/file-folder.ts";
+import { WritePace } from "../../src/raft/storage/log/file-folder.ts";
 
 /**
  * Returns how long the event loop is blocked within a minute of consecutive writes, whose durations `tookMs` returns.

@@ -1,12 +1,12 @@
 /** A cluster of real nodes whose disks and network are in memory. It runs in virtual time. */
 
-import type { NodeOptions } from "../../src/node/node.ts";
-import { RaftNode } from "../../src/node/node.ts";
-import { LogStorage } from "../../src/storage/log/storage.ts";
-import { MemoryDisk } from "../../src/storage/memory.ts";
-import type { Storage } from "../../src/interfaces/storage.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
-import type { DeliveryPolicy, MemoryTransport } from "../../src/transport/memory.ts";
+import type { NodeOptions } from "../../src/raft/node/node.ts";
+import { RaftNode } from "../../src/raft/node/node.ts";
+import { LogStorage } from "../../src/raft/storage/log/storage.ts";
+import { MemoryDisk } from "../../src/raft/storage/memory.ts";
+import type { Storage } from "../../src/raft/interfaces/storage.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
+import type { DeliveryPolicy, MemoryTransport } from "../../src/raft/transport/memory.ts";
 import { Journal } from "./journal.ts";
 import { seededRandom } from "./random.ts";
 import { SlowFolder } from "./slow-folder.ts";

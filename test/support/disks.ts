@@ -1,6 +1,6 @@
 /** Disks whose space a test sets. */
 
-import type { DiskUsage, Storage } from "../../src/interfaces/storage.ts";
+import type { DiskUsage, Storage } from "../../src/raft/interfaces/storage.ts";
 
 export const MIB: number = 1024 * 1024;
 

@@ -1,6 +1,6 @@
 /** A `Journal` that keeps its state on a simulated disk. */
 
-import type { AppliedCommand, DurableState } from "../../src/interfaces/state-machine.ts";
+import type { AppliedCommand, DurableState } from "../../src/raft/interfaces/state-machine.ts";
 import { Journal } from "./journal.ts";
 import type { JournalOptions } from "./journal.ts";
 

@@ -3,8 +3,8 @@
  * interrupt them. The faults depend only on a seed, and no call waits for a timer.
  */
 
-import { RaftError } from "../../src/errors.ts";
-import type { LogFile, LogFolder } from "../../src/storage/log/folder.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { LogFile, LogFolder } from "../../src/raft/storage/log/folder.ts";
 import { contentOf, Files } from "../../sim/disk/files.ts";
 import type { Content, Crash, Effect } from "../../sim/disk/files.ts";
 

@@ -1,7 +1,7 @@
 /** A state machine that records every command with its log index, so that tests can compare the members of a cluster. */
 
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 
 export interface JournalOptions {
   /** With a clock and `applyMs`, `apply` is asynchronous and takes that long. */

@@ -3,7 +3,7 @@
  * order. All promise callbacks that one of them causes run before the next one.
  */
 
-import type { Clock, Timer } from "../../src/interfaces/clock.ts";
+import type { Clock, Timer } from "../../src/raft/interfaces/clock.ts";
 
 interface Scheduled {
   readonly at: number;

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { onTestFinished } from "vitest";
-import { parseAddress } from "../../src/util/address.ts";
+import { parseAddress } from "../../src/raft/util/address.ts";
 
 export class TcpProxy {
   /** The address to which new connections are passed on. Without one, they are closed. */

@@ -1,7 +1,7 @@
 /** Reads the table of the roles in docs/security.md, so that tests check what the guide says. */
 
 import { readFileSync } from "node:fs";
-import type { Caller } from "../../src/interfaces/transport.ts";
+import type { Caller } from "../../src/raft/interfaces/transport.ts";
 
 /** The roles in the order of the columns. */
 export const ROLES = ["application", "operator", "member"] as const;

@@ -1,7 +1,7 @@
 /** The files of a log on a slow disk: writes and reads take time, and writes can be held back or made to fail. */
 
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { LogFile, LogFolder } from "../../src/storage/log/folder.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { LogFile, LogFolder } from "../../src/raft/storage/log/folder.ts";
 
 /** The failure of a write. */
 interface WriteFault {

@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished, vi } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { ManualTimers } from "./manual-clock.ts";
 
 export interface StrangerOptions {

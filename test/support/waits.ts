@@ -1,6 +1,6 @@
 /** Does for a state machine what its node does with a query that waits. */
 
-import { Wait } from "../../src/interfaces/waiting.ts";
+import { Wait } from "../../src/raft/interfaces/waiting.ts";
 
 /** Resolves with the answer to a query, which `ask` repeats each time it is woken. `onWait` gets each `Wait`. */
 export async function answerOf<Answer>(

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { KeyRange } from "../../src/interfaces/tables.ts";
-import { HashedRanges } from "../../src/tables/hashed-ranges.ts";
-import { compareText } from "../../src/codec/text.ts";
+import type { KeyRange } from "../../src/raft/interfaces/tables.ts";
+import { HashedRanges } from "../../src/raft/tables/hashed-ranges.ts";
+import { compareText } from "../../src/raft/codec/text.ts";
 
 type Entries = readonly (readonly [string, number])[];
 

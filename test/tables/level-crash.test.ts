@@ -1,5 +1,5 @@
 /**
- * Tests that `level` keeps the promises of `TableStore` (see `src/tables/records.ts`): after a process was
+ * Tests that `level` keeps the promises of `TableStore` (see `src/raft/tables/records.ts`): after a process was
  * killed during a write, after a power failure has truncated its journal, and after any bit has flipped.
  */
 
@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { LevelTableStore } from "../../src/tables/level.ts";
+import { LevelTableStore } from "../../src/raft/tables/level.ts";
 import { Rng } from "../../sim/util/random.ts";
 
 /**
@@ -33,7 +33,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-const MODULE = new URL("../../dist/src/tables/level.js", import.meta.url).href;
+const MODULE = new URL("../../dist/src/raft/tables/level.js", import.meta.url).href;
 
 /**
  * Writes numbered batches until it is killed. Each batch adds `PARTS` records and replaces the marker of the batch

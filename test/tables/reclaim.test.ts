@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { levelTables } from "../../src/tables/level.ts";
+import { levelTables } from "../../src/raft/tables/level.ts";
 import { temporaryFolder } from "../cli/support.ts";
 import { MIB } from "../support/disks.ts";
 

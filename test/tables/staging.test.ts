@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { Table, Tables } from "../../src/interfaces/tables.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { Table, Tables } from "../../src/raft/interfaces/tables.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { numberCodec, TestDisk } from "./support.ts";
 
 const KEYS = ["a", "b", "c", "d", "e", "f", "g", "~", "😀", "\uffff"].toSorted();

@@ -1,9 +1,9 @@
 /** A table store in memory whose crashes and failures a test controls. */
 
-import { RaftError } from "../../src/errors.ts";
-import type { ValueCodec } from "../../src/interfaces/tables.ts";
-import { decode, encode } from "../../src/codec/msgpack.ts";
-import type { TableStore } from "../../src/tables/records.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import type { ValueCodec } from "../../src/raft/interfaces/tables.ts";
+import { decode, encode } from "../../src/raft/codec/msgpack.ts";
+import type { TableStore } from "../../src/raft/tables/records.ts";
 import { TableRecords } from "../../sim/disk/table-records.ts";
 
 /** Outlives its stores. */

@@ -5,11 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { KeyRange, Table, Tables } from "../../src/interfaces/tables.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { levelTables } from "../../src/tables/level.ts";
-import { memoryTables } from "../../src/tables/memory.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { KeyRange, Table, Tables } from "../../src/raft/interfaces/tables.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { levelTables } from "../../src/raft/tables/level.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { numberCodec, TestDisk } from "./support.ts";
 
 const NAMES = ["a", "a-b", "b"] as const;

@@ -4,18 +4,18 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../src/protocol/sessions.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { StateMachine } from "../../src/interfaces/state-machine.ts";
-import { encodeCommand } from "../../src/kv/protocol/commands.ts";
-import { kvStore } from "../../src/kv/store.ts";
-import { durableTables } from "../../src/tables/durable.ts";
-import { levelTables } from "../../src/tables/level.ts";
+import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { encodeCommand } from "../../src/store/protocol/commands.ts";
+import { kvStore } from "../../src/store/member/kv-store.ts";
+import { durableTables } from "../../src/raft/tables/durable.ts";
+import { levelTables } from "../../src/raft/tables/level.ts";
 import {
   durableStateConformance,
   stateMachineConformance,
-} from "../../src/testing/state-machine-conformance.ts";
-import type { DurableStateFixture } from "../../src/testing/state-machine-conformance.ts";
+} from "../../src/raft/conformance/state-machine.ts";
+import type { DurableStateFixture } from "../../src/raft/conformance/state-machine.ts";
 import { command, range, sample } from "../kv/support/histories.ts";
 import { DurableJournal } from "../support/durable-journal.ts";
 import type { StateDisk } from "../support/durable-journal.ts";

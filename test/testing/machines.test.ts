@@ -1,8 +1,8 @@
 /** Tests that the state machine conformance suite accepts a correct machine and detects mistakes in others. */
 
 import { describe, expect, test } from "vitest";
-import type { AppliedCommand, StateMachine } from "../../src/interfaces/state-machine.ts";
-import { stateMachineConformance } from "../../src/testing/index.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { stateMachineConformance } from "../../src/store/testing/index.ts";
 import { seededRandom } from "../support/random.ts";
 import { failedCases } from "./support.ts";
 

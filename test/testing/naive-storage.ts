@@ -1,6 +1,6 @@
 /** A simple and correct `Storage` in memory. The tests derive wrong storages from it, with one mistake each. */
 
-import type { FoundingRecord } from "../../src/core/founding.ts";
+import type { FoundingRecord } from "../../src/raft/core/founding.ts";
 import type {
   Entry,
   EntryId,
@@ -9,16 +9,16 @@ import type {
   SnapshotMeta,
   TermRun,
   Write,
-} from "../../src/core/types.ts";
-import { RaftError } from "../../src/errors.ts";
-import { emptySnapshot } from "../../src/interfaces/storage.ts";
+} from "../../src/raft/core/types.ts";
+import { RaftError } from "../../src/raft/errors.ts";
+import { emptySnapshot } from "../../src/raft/interfaces/storage.ts";
 import type {
   EntryRange,
   OpenedStorage,
   Storage,
   StorageIdentity,
-} from "../../src/interfaces/storage.ts";
-import type { StorageFixture } from "../../src/testing/index.ts";
+} from "../../src/raft/interfaces/storage.ts";
+import type { StorageFixture } from "../../src/store/testing/index.ts";
 
 /** The data, which remains when a storage is closed. */
 export interface Disk {

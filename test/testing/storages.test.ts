@@ -1,7 +1,7 @@
 /** Tests that the storage conformance suite accepts a correct storage and detects mistakes in others. */
 
 import { describe, expect, test } from "vitest";
-import type { FoundingRecord } from "../../src/core/founding.ts";
+import type { FoundingRecord } from "../../src/raft/core/founding.ts";
 import type {
   Entry,
   EntryId,
@@ -9,14 +9,14 @@ import type {
   LoggedConfiguration,
   SnapshotMeta,
   Write,
-} from "../../src/core/types.ts";
+} from "../../src/raft/core/types.ts";
 import type {
   EntryRange,
   OpenedStorage,
   Storage,
   StorageIdentity,
-} from "../../src/interfaces/storage.ts";
-import { storageConformance } from "../../src/testing/index.ts";
+} from "../../src/raft/interfaces/storage.ts";
+import { storageConformance } from "../../src/store/testing/index.ts";
 import { fixtureOf, NaiveStorage } from "./naive-storage.ts";
 import type { Disk } from "./naive-storage.ts";
 import { failedCases } from "./support.ts";

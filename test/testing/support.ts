@@ -1,6 +1,6 @@
 /** Runs the cases of a conformance suite and returns the names of those that fail. */
 
-import type { ConformanceCase } from "../../src/testing/index.ts";
+import type { ConformanceCase } from "../../src/store/testing/index.ts";
 
 export async function failedCases(cases: readonly ConformanceCase[]): Promise<readonly string[]> {
   const failed: string[] = [];

@@ -1,13 +1,13 @@
 /** Tests that the transport conformance suite detects mistakes in connections between clients and members. */
 
 import { describe, expect, test } from "vitest";
-import { MemoryTransport } from "../../src/transport/memory.ts";
+import { MemoryTransport } from "../../src/raft/transport/memory.ts";
 import type {
   ClientLink,
   Connection,
   ConnectionHandler,
   TransportHandler,
-} from "../../src/interfaces/transport.ts";
+} from "../../src/raft/interfaces/transport.ts";
 import { failuresWith } from "./wrong-transport.ts";
 import type { Implementation } from "./wrong-transport.ts";
 

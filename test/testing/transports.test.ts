@@ -1,7 +1,7 @@
 /** Tests that the transport conformance suite detects mistakes in messages between members, each with the right case. */
 
 import { describe, expect, test } from "vitest";
-import { MemoryTransport } from "../../src/transport/memory.ts";
+import { MemoryTransport } from "../../src/raft/transport/memory.ts";
 import type {
   Peer,
   PeerIdentity,
@@ -9,7 +9,7 @@ import type {
   PeerRefusal,
   TransportContext,
   TransportHandler,
-} from "../../src/interfaces/transport.ts";
+} from "../../src/raft/interfaces/transport.ts";
 import { failuresWith } from "./wrong-transport.ts";
 import type { Implementation } from "./wrong-transport.ts";
 

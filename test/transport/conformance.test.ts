@@ -1,15 +1,13 @@
 import { describe, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { transportConformance } from "../../src/testing/transport-conformance.ts";
-import type { TransportFixture } from "../../src/testing/transport-conformance.ts";
-import { MemoryNetwork, MemoryTransport } from "../../src/transport/memory.ts";
-import {
-  createSecret,
-  TcpClientLink,
-  TcpTransport,
-  type Credentials,
-} from "../../src/transport/tcp.ts";
-import type { Transport } from "../../src/interfaces/transport.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { transportConformance } from "../../src/raft/conformance/transport.ts";
+import type { TransportFixture } from "../../src/raft/conformance/transport.ts";
+import { MemoryNetwork, MemoryTransport } from "../../src/raft/transport/memory.ts";
+import { createSecret } from "../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
+import { type Credentials } from "../../src/raft/transport/authentication.ts";
+import type { Transport } from "../../src/raft/interfaces/transport.ts";
 import { certificate } from "./fixtures.ts";
 
 function memory(): TransportFixture {

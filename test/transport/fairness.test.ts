@@ -3,8 +3,8 @@
 import type { Socket } from "node:net";
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { type Place, placeToTake } from "../../src/transport/tcp-server.ts";
-import { WaitingRoom } from "../../src/util/ports.ts";
+import { type Place, placeToTake } from "../../src/raft/transport/tcp-server.ts";
+import { WaitingRoom } from "../../src/raft/util/ports.ts";
 import { ManualTimers } from "../support/manual-clock.ts";
 
 function newRoom(size: number): (host: string) => Socket {

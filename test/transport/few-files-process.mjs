@@ -2,10 +2,10 @@
 //   node few-files-process.mjs <folder>
 // Uses the built code.
 
-import { RaftNode } from "../../dist/src/node/node.js";
-import { kvStore } from "../../dist/src/kv/store.js";
-import { fileStorage } from "../../dist/src/storage/file-storage.js";
-import { TcpTransport } from "../../dist/src/transport/tcp.js";
+import { RaftNode } from "../../dist/src/raft/node/node.js";
+import { kvStore } from "../../dist/src/store/member/kv-store.js";
+import { fileStorage } from "../../dist/src/raft/storage/file-storage.js";
+import { TcpTransport } from "../../dist/src/raft/transport/tcp.js";
 
 const [folder = ""] = process.argv.slice(2);
 const transport = new TcpTransport({ listen: "127.0.0.1:0" });

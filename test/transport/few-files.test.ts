@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../src/kv/client/client.ts";
-import { TcpClientLink } from "../../src/transport/tcp.ts";
+import { KvClient } from "../../src/store/client/client.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 
 const SCRIPT = fileURLToPath(new URL("few-files-process.mjs", import.meta.url));
 const OPEN_FILES = 128;

@@ -1,19 +1,20 @@
 /** Helpers for the tests of the TCP transport: certificates, and members whose events can be awaited. */
 
 import { readFileSync } from "node:fs";
-import { isRaftError, type RaftErrorCode } from "../../src/errors.ts";
-import { heartbeat } from "../../src/testing/transport-world.ts";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { Clock } from "../../src/interfaces/clock.ts";
-import type { Logger } from "../../src/interfaces/logger.ts";
-import { TcpTransport, type TlsOptions } from "../../src/transport/tcp.ts";
+import { isRaftError, type RaftErrorCode } from "../../src/raft/errors.ts";
+import { heartbeat } from "../../src/raft/conformance/transport-world.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { Clock } from "../../src/raft/interfaces/clock.ts";
+import type { Logger } from "../../src/raft/interfaces/logger.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
+import { type TlsOptions } from "../../src/raft/transport/tls.ts";
 import type {
   Connection,
   ConnectionHandler,
   PeerIdentity,
   PeerMessage,
   PeerRefusal,
-} from "../../src/interfaces/transport.ts";
+} from "../../src/raft/interfaces/transport.ts";
 
 const folder = new URL("certificates/", import.meta.url);
 

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Frame, frameOf, FrameParser } from "../../src/transport/frame.ts";
+import { type Frame, frameOf, FrameParser } from "../../src/raft/transport/frame.ts";
 import { codeOf } from "./fixtures.ts";
 
 const MAX = 20_000;

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import { MemoryNetwork } from "../../src/transport/memory.ts";
-import type { MemoryNetworkOptions, MemoryTransport } from "../../src/transport/memory.ts";
-import type { Connection, TransportHandler } from "../../src/interfaces/transport.ts";
-import { heartbeat } from "../../src/testing/transport-world.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
+import type { MemoryNetworkOptions, MemoryTransport } from "../../src/raft/transport/memory.ts";
+import type { Connection, TransportHandler } from "../../src/raft/interfaces/transport.ts";
+import { heartbeat } from "../../src/raft/conformance/transport-world.ts";
 import { ManualTimers } from "../support/manual-clock.ts";
 
 const PEERS = ["n1", "n2"].map((name) => ({ name, addresses: [name] }));

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { SnapshotChunk } from "../../src/interfaces/transport.ts";
-import { decodeMessage, encodeMessage } from "../../src/transport/messages.ts";
+import type { SnapshotChunk } from "../../src/raft/interfaces/transport.ts";
+import { decodeMessage, encodeMessage } from "../../src/raft/transport/messages.ts";
 
 /** Returns a message whose encoded size depends on the length of one address. */
 function chunkWithAddress(length: number): SnapshotChunk {

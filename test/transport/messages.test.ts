@@ -1,12 +1,12 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { MAX_LISTED_MEMBERS } from "../../src/core/founding.ts";
-import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../src/core/types.ts";
-import { encodedSize } from "../../src/codec/log-entries.ts";
-import { frameOf, FrameParser } from "../../src/transport/frame.ts";
-import { decodeMessage, encodeMessage, isBulk } from "../../src/transport/messages.ts";
-import type { PeerMessage } from "../../src/interfaces/transport.ts";
-import { plain } from "../../src/testing/conformance.ts";
+import { MAX_LISTED_MEMBERS } from "../../src/raft/core/founding.ts";
+import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../src/raft/core/types.ts";
+import { encodedSize } from "../../src/raft/codec/log-entries.ts";
+import { frameOf, FrameParser } from "../../src/raft/transport/frame.ts";
+import { decodeMessage, encodeMessage, isBulk } from "../../src/raft/transport/messages.ts";
+import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
+import { plain } from "../../src/raft/conformance/cases.ts";
 import { codeOf } from "./fixtures.ts";
 
 const integer = fc.maxSafeNat();

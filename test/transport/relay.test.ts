@@ -1,14 +1,15 @@
 /** Tests how a member passes the connection of a client on over TCP. */
 
 import { expect, onTestFinished, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { silentLogger } from "../../src/interfaces/logger.ts";
-import type { Connection } from "../../src/interfaces/transport.ts";
-import { relay } from "../../src/node/relay.ts";
-import { dial } from "../../src/transport/dial.ts";
-import { greetAsRelay } from "../../src/transport/handshake.ts";
-import { Security } from "../../src/transport/security.ts";
-import { createSecret, createToken, TcpClientLink } from "../../src/transport/tcp.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { silentLogger } from "../../src/raft/util/logging.ts";
+import type { Connection } from "../../src/raft/interfaces/transport.ts";
+import { relay } from "../../src/raft/node/relay.ts";
+import { dial } from "../../src/raft/transport/dial.ts";
+import { greetAsRelay } from "../../src/raft/transport/handshake.ts";
+import { Security } from "../../src/raft/transport/authentication.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { closeAll, Events, TestNode } from "./fixtures.ts";
 
 const MIB = 2 ** 20;

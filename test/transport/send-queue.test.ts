@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Frame, frameOf } from "../../src/transport/frame.ts";
-import { SendQueue, type Urgency } from "../../src/transport/frame-socket.ts";
+import { type Frame, frameOf } from "../../src/raft/transport/frame.ts";
+import { SendQueue, type Urgency } from "../../src/raft/transport/frame-socket.ts";
 
 const KIB = 1024;
 

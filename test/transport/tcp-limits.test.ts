@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 
-const BUILT = new URL("../../dist/src/transport/", import.meta.url);
+const BUILT = new URL("../../dist/src/raft/transport/", import.meta.url);
 
 /** Runs a module in a process with another limit, and returns the JSON that it prints. */
 function run(ulimit: string, module: string): unknown {
@@ -44,7 +44,8 @@ test("the TCP transport does not load koffi", () => {
   const loaded = run(
     "-n $(ulimit -n)",
     `import { createRequire } from "node:module";
-     import { TcpClientLink, TcpTransport } from "./tcp.js";
+     import { TcpTransport } from "./tcp.js";
+     import { TcpClientLink } from "./tcp-client.js";
      new TcpClientLink();
      const transport = new TcpTransport();
      await transport.start({ address: "127.0.0.1:0" }, {});

@@ -1,7 +1,8 @@
 /** Tests that `TcpTransport` and `TcpClientLink` refuse wrong options, and name the option and its value. */
 
 import { describe, expect, test } from "vitest";
-import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 
 const PEM = { cert: "cert", key: "key", ca: "ca" };
 

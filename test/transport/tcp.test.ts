@@ -2,20 +2,21 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { syncBuiltinESMExports } from "node:module";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import type { PeerMessage, SnapshotChunk } from "../../src/interfaces/transport.ts";
-import { command } from "../../src/testing/conformance.ts";
-import { heartbeat } from "../../src/testing/transport-world.ts";
-import { frameOf, FrameParser } from "../../src/transport/frame.ts";
-import { encodeMessage, WIRE_VERSION } from "../../src/transport/messages.ts";
-import { TcpClientLink, TcpTransport } from "../../src/transport/tcp.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import type { PeerMessage, SnapshotChunk } from "../../src/raft/interfaces/transport.ts";
+import { command } from "../../src/raft/conformance/cases.ts";
+import { heartbeat } from "../../src/raft/conformance/transport-world.ts";
+import { frameOf, FrameParser } from "../../src/raft/transport/frame.ts";
+import { encodeMessage, WIRE_VERSION } from "../../src/raft/transport/messages.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
+import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import {
   CLIENT_LIMITS,
   HANDSHAKE_TIMEOUT_MS,
   KEEP_ALIVE_MS,
   PEER_LIMITS,
-} from "../../src/transport/tcp-limits.ts";
-import { MAX_DELAY_MS } from "../../src/transport/tcp-peer.ts";
+} from "../../src/raft/transport/frame-socket.ts";
+import { MAX_DELAY_MS } from "../../src/raft/transport/tcp-peer.ts";
 import {
   certificate,
   closeAll,

@@ -1,8 +1,8 @@
 import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { afterEach, expect, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { TcpClientLink } from "../../src/transport/tcp.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { certificate, closeAll, deliver, TestNode } from "./fixtures.ts";
 
 afterEach(closeAll);

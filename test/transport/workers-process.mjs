@@ -4,7 +4,7 @@
 
 import cluster from "node:cluster";
 import { once } from "node:events";
-import { TcpTransport } from "../../dist/src/transport/tcp.js";
+import { TcpTransport } from "../../dist/src/raft/transport/tcp.js";
 
 if (cluster.isPrimary) {
   for (const name of ["first", "second"]) {

@@ -27,7 +27,7 @@ const PROGRAM = `
 `;
 
 function keptMib(isReturned: boolean): number {
-  const module = new URL("../../dist/src/util/libc.js", import.meta.url).href;
+  const module = new URL("../../dist/src/raft/util/libc.js", import.meta.url).href;
   const options = ["--expose-gc", "--input-type=module", "--eval", PROGRAM];
   const output = execFileSync(process.execPath, [...options, module, isReturned ? "yes" : "no"]);
   return Number(output) / MIB;

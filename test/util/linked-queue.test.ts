@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { LinkedQueue } from "../../src/util/linked-queue.ts";
-import { Operation } from "../../src/client/operation.ts";
+import { LinkedQueue } from "../../src/raft/util/linked-queue.ts";
+import { Operation } from "../../src/raft/client/operation.ts";
 
 const action = fc.oneof(
   fc.record({ type: fc.constantFrom("add" as const, "delete" as const), which: fc.nat(9) }),

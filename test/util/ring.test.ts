@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { Ring } from "../../src/util/ring.ts";
+import { Ring } from "../../src/raft/util/ring.ts";
 
 test("a ring contains the same values as a Map", () => {
   const step = fc.record({ above: fc.nat(300), forget: fc.nat(40) });

@@ -2,7 +2,7 @@
 
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import { onAbort, Scope } from "../../src/util/scope.ts";
+import { onAbort, Scope } from "../../src/raft/util/scope.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 function listeners(signal: AbortSignal): number {

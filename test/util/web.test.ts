@@ -6,8 +6,8 @@ import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { systemClock } from "../../src/interfaces/clock.ts";
-import { readBody } from "../../src/util/web.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
+import { readBody } from "../../src/store/util/web.ts";
 
 test("a body that arrives byte by byte does not keep an object for each byte (http rule 11)", async () => {
   setFlagsFromString("--expose-gc");

@@ -8,7 +8,7 @@ import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { KvClient } from "../../../src/kv/index.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
 import { seededRandom } from "../../support/random.ts";
 import { Applications } from "../applications.ts";
 import { FileServer } from "../file-server.ts";

@@ -4,9 +4,9 @@ import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished, vi } from "vitest";
-import { freeBasePort } from "../../../src/cli/local-cluster/cluster.ts";
-import type { LocalCluster } from "../../../src/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../src/kv/index.ts";
+import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
 import {
   PATIENCE_MS,
   Program,

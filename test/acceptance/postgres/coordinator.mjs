@@ -7,11 +7,12 @@ import { randomInt, randomUUID } from "node:crypto";
 import { readSync, writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { Pool } from "pg";
-import { KvClient, postgresSource } from "../../../dist/src/kv/index.js";
+import { connect } from "../../../dist/src/index.js";
+import { postgresSource, twoPhase } from "../../../dist/src/store/two-phase/index.js";
 
 const { endpoints, urls, timeoutMs, intervalMs, accounts } = JSON.parse(process.argv[2]);
 const logger = { info() {}, warn() {}, error() {} };
-const client = KvClient.connect({ endpoints, logger });
+const client = connect({ endpoints, logger });
 const [from, to] = urls.map((connectionString) => postgresSource(new Pool({ connectionString })));
 const report = (message) => writeSync(1, `${JSON.stringify(message)}\n`);
 
@@ -61,12 +62,12 @@ async function transfer(tx, id) {
   reachInFlight("deciding");
 }
 
-if (intervalMs !== undefined) void client.twoPhase("bank", { from, to }).recover({ intervalMs });
+if (intervalMs !== undefined) void twoPhase(client, "bank", { from, to }).recover({ intervalMs });
 while (process.connected) {
   const id = randomUUID();
   reachInFlight("beginning");
   try {
-    await client.twoPhase("bank", steppingSources()).run((tx) => transfer(tx, id), { timeoutMs });
+    await twoPhase(client, "bank", steppingSources()).run((tx) => transfer(tx, id), { timeoutMs });
     report({ id, outcome: "resolved" });
   } catch (error) {
     if (error.outcome === undefined) throw error;

@@ -5,7 +5,8 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient, postgresSource } from "../../../src/kv/index.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import { postgresSource, twoPhase } from "../../../src/store/two-phase/index.ts";
 import {
   freePorts,
   PATIENCE_MS,
@@ -57,12 +58,12 @@ test("the example moves money in both databases or in neither, and finishes the 
   // Another process loses its connection to the second database after the decision.
   await using client = KvClient.connect({ endpoints: [address], timeoutMs: PATIENCE_MS });
   const lost = { ...postgresSource(west.pool()), commit: () => Promise.reject(new Error("lost")) };
-  await client
-    .twoPhase("transfers", { east: postgresSource(east.pool()), west: lost })
-    .run(async (tx) => {
+  await twoPhase(client, "transfers", { east: postgresSource(east.pool()), west: lost }).run(
+    async (tx) => {
       await tx.prepare("east", (db) => db.query("update accounts set cents = cents - 100"));
       await tx.prepare("west", (db) => db.query("update accounts set cents = cents + 100"));
-    });
+    },
+  );
   const listed = async () => (await quorate("two-phase", "--endpoints", address)).stdout;
   expect(await listed()).toMatch(/^transfers .* west +east /m);
   const recovery = startExample(env);

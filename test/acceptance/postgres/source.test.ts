@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Client } from "pg";
 import type { PoolClient, PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { postgresSource } from "../../../src/kv/index.ts";
+import { postgresSource } from "../../../src/store/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";
 
 const PATIENCE_MS = 30_000;

@@ -10,8 +10,9 @@ import type { Readable } from "node:stream";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { LocalCluster } from "../../../src/cli/local-cluster/cluster.ts";
-import { KvClient, postgresSource } from "../../../src/kv/index.ts";
+import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import { postgresSource, twoPhase } from "../../../src/store/two-phase/index.ts";
 import {
   freePorts,
   quorate,
@@ -153,7 +154,7 @@ class Bank {
   recover(intervalMs: number, client = this.client): void {
     const [from, to] = this.servers;
     const sources = { from: postgresSource(from.pool()), to: postgresSource(to.pool()) };
-    void client.twoPhase("bank", sources).recover({ intervalMs });
+    void twoPhase(client, "bank", sources).recover({ intervalMs });
   }
 }
 

@@ -1,7 +1,7 @@
 /** Short forms for membership changes, and for the configurations that they lead to. */
 
-import type { ChangeAnswer } from "../../../src/core/ready.ts";
-import type { Configuration, Member, MembershipChange } from "../../../src/core/types.ts";
+import type { ChangeAnswer } from "../../../src/raft/core/ready.ts";
+import type { Configuration, Member, MembershipChange } from "../../../src/raft/core/types.ts";
 import type { Server } from "./server.ts";
 import { configuration } from "./world.ts";
 

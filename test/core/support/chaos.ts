@@ -3,8 +3,8 @@
  * with what was on disk, and snapshots are taken and sent. The same seed gives the same run.
  */
 
-import type { Message } from "../../../src/core/message.ts";
-import type { RaftOptions } from "../../../src/core/options.ts";
+import type { Message } from "../../../src/raft/core/message.ts";
+import type { RaftOptions } from "../../../src/raft/core/options.ts";
 import { seededRandom } from "../../support/random.ts";
 import { must } from "../../../sim/model-checker/disk.ts";
 import { Ghost } from "./ghost.ts";

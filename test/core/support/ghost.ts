@@ -3,9 +3,9 @@
  * shows is on disk. Throws at the first violation.
  */
 
-import type { Message } from "../../../src/core/message.ts";
-import { majority } from "../../../src/core/quorum.ts";
-import type { Entry } from "../../../src/core/types.ts";
+import type { Message } from "../../../src/raft/core/message.ts";
+import { majority } from "../../../src/raft/core/quorum.ts";
+import type { Entry } from "../../../src/raft/core/types.ts";
 import { must } from "../../../sim/model-checker/disk.ts";
 import { textOf } from "./server.ts";
 import type { Server } from "./server.ts";

@@ -1,7 +1,7 @@
 /** A cluster of cores and a network that delivers messages only when a test asks for it. */
 
-import type { Message } from "../../../src/core/message.ts";
-import type { RaftOptions } from "../../../src/core/options.ts";
+import type { Message } from "../../../src/raft/core/message.ts";
+import type { RaftOptions } from "../../../src/raft/core/options.ts";
 import { must } from "../../../sim/model-checker/disk.ts";
 import { Server } from "./server.ts";
 import type { Setup, SnapshotStore } from "./server.ts";

@@ -15,8 +15,8 @@ import type {
   RequestVote,
   RequestVoteResponse,
   TimeoutNow,
-} from "../../../src/core/message.ts";
-import type { Entry, EntryId, SnapshotMeta, Term } from "../../../src/core/types.ts";
+} from "../../../src/raft/core/message.ts";
+import type { Entry, EntryId, SnapshotMeta, Term } from "../../../src/raft/core/types.ts";
 import { configuration, entries as entriesOfTerms } from "./world.ts";
 
 /** `[term, index]`. */

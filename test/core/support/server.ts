@@ -3,10 +3,10 @@
  * only when a test calls `finishWrite`, `finishApply` or `finishRead`.
  */
 
-import { defaultRaftOptions } from "../../../src/core/options.ts";
-import type { Message } from "../../../src/core/message.ts";
-import type { RaftOptions } from "../../../src/core/options.ts";
-import { Raft } from "../../../src/core/raft.ts";
+import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
+import type { Message } from "../../../src/raft/core/message.ts";
+import type { RaftOptions } from "../../../src/raft/core/options.ts";
+import { Raft } from "../../../src/raft/core/raft.ts";
 import type {
   ApplyTask,
   ChangeAnswer,
@@ -15,8 +15,8 @@ import type {
   ReadEntries,
   ReadOutcome,
   SendSnapshot,
-} from "../../../src/core/ready.ts";
-import type { RaftState } from "../../../src/core/state.ts";
+} from "../../../src/raft/core/ready.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
 import type {
   Entry,
   EntryId,
@@ -24,7 +24,7 @@ import type {
   SnapshotMeta,
   Term,
   Write,
-} from "../../../src/core/types.ts";
+} from "../../../src/raft/core/types.ts";
 import { Disk, must } from "../../../sim/model-checker/disk.ts";
 import { bytes, configuration, entries } from "./world.ts";
 

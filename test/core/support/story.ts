@@ -1,6 +1,6 @@
 /** Creates servers in the role that a test needs. */
 
-import { majority } from "../../../src/core/quorum.ts";
+import { majority } from "../../../src/raft/core/quorum.ts";
 import { must } from "../../../sim/model-checker/disk.ts";
 import { from } from "./say.ts";
 import { Server } from "./server.ts";

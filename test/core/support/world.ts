@@ -1,6 +1,6 @@
 /** Short forms for members, configurations and entries. */
 
-import type { Configuration, Entry, EntryId, Member, Term } from "../../../src/core/types.ts";
+import type { Configuration, Entry, EntryId, Member, Term } from "../../../src/raft/core/types.ts";
 
 function member(id: string): Member {
   return { id, address: `${id}:1` };

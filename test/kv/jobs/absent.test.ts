@@ -1,9 +1,9 @@
 /** Tests of workers that are gone, or have given up their lease: no job loses an attempt or a result because of them. */
 
 import { expect, test } from "vitest";
-import type { KvClient } from "../../../src/kv/client/client.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { TestClient } from "../support/fake-members.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { abortOf, WorkerWorld } from "../support/workers.ts";

@@ -2,10 +2,10 @@
 
 import { once } from "node:events";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { KvClient } from "../../../src/kv/client/client.ts";
-import type { KvJob } from "../../../src/kv/client/jobs/attempt.ts";
-import type { KvQueue } from "../../../src/kv/client/jobs/queue.ts";
-import { saga } from "../../../src/kv/client/jobs/saga.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
+import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../../src/store/client/jobs/queue.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
 import { World } from "../support/world.ts";
 
 const HOUR = 3_600_000;

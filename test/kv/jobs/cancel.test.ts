@@ -1,8 +1,8 @@
 /** Tests of jobs that are cancelled, deleted or too slow while they run: whatever must come afterwards waits for the handler. */
 
 import { expect, test } from "vitest";
-import { saga } from "../../../src/kv/client/jobs/saga.ts";
-import { testCluster } from "../../../src/testing/test-cluster.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
+import { testCluster } from "../../../src/store/testing/test-cluster.ts";
 import { abortOf, WorkerWorld } from "../support/workers.ts";
 
 /** Returns a promise, and the function that resolves it. */

@@ -3,9 +3,9 @@
 import * as fc from "fast-check";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { JobIds, jobOperation, jsonFrom } from "../../../src/kv/protocol/new-jobs.ts";
-import type { KvEnqueue } from "../../../src/kv/protocol/new-jobs.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
+import { JobIds, jobOperation, jsonFrom } from "../../../src/store/protocol/new-jobs.ts";
+import type { KvEnqueue } from "../../../src/store/protocol/new-jobs.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { seededRandom } from "../../support/random.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

@@ -2,15 +2,15 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import type { AppliedCommand } from "../../../src/interfaces/state-machine.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
-import type { JobEnd } from "../../../src/kv/protocol/jobs.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
-import { durableTables } from "../../../src/tables/durable.ts";
-import { stateMachineConformance } from "../../../src/testing/state-machine-conformance.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
+import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { stateMachineConformance } from "../../../src/raft/conformance/state-machine.ts";
 import { withoutWait } from "../../support/waits.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { sample } from "../support/histories.ts";

@@ -2,8 +2,8 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { RaftError } from "../../../src/errors.ts";
-import { Cron } from "../../../src/kv/protocol/cron.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import { Cron } from "../../../src/store/protocol/cron.ts";
 
 const MINUTE = 60_000;
 const DAY = 24 * 60 * MINUTE;

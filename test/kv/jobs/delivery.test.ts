@@ -1,12 +1,12 @@
 /** Tests of attempts, claims and dead letters. */
 
 import { expect, test } from "vitest";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import type { DurableState } from "../../../src/interfaces/state-machine.ts";
-import { changesFrom } from "../../../src/kv/protocol/changes.ts";
-import type { ChangesAnswer } from "../../../src/kv/protocol/changes.ts";
-import type { WorkerId } from "../../../src/kv/protocol/jobs.ts";
-import { durableTables } from "../../../src/tables/durable.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import type { DurableState } from "../../../src/raft/interfaces/state-machine.ts";
+import { changesFrom } from "../../../src/store/protocol/changes.ts";
+import type { ChangesAnswer } from "../../../src/store/protocol/changes.ts";
+import type { WorkerId } from "../../../src/store/protocol/jobs.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { QueueStore } from "../support/queue-store.ts";
 

@@ -1,9 +1,9 @@
 /** Tests of the operations that add jobs, and of the commands for people. */
 
 import { expect, test } from "vitest";
-import { MAX_SUBSCRIPTIONS } from "../../../src/kv/machine/jobs/jobs.ts";
-import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
-import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
+import { MAX_SUBSCRIPTIONS } from "../../../src/store/state/jobs/jobs.ts";
+import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
+import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const enqueue = { type: "enqueue", queue: "q", id: "a", data: "1" } as const;

@@ -1,7 +1,7 @@
 /** Tests of the finished jobs that a queue keeps, and of the queries that list jobs. */
 
 import { expect, test } from "vitest";
-import type { JobState, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { JobState, WorkerId } from "../../../src/store/protocol/jobs.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const HOUR = 3_600_000;

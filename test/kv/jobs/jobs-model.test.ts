@@ -2,10 +2,10 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../sim/kv/naive-jobs.ts";
 import { StoreModel } from "../../../sim/kv/store-model.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { PRIORITIES } from "../../../src/kv/protocol/job-operations.ts";
-import type { JobOperation } from "../../../src/kv/protocol/job-operations.ts";
-import type { JobEnd, JobStatus, WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { PRIORITIES } from "../../../src/store/protocol/job-operations.ts";
+import type { JobOperation } from "../../../src/store/protocol/job-operations.ts";
+import type { JobEnd, JobStatus, WorkerId } from "../../../src/store/protocol/jobs.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];

@@ -1,7 +1,7 @@
 /** Tests of the order in which jobs start, and of the limits of a queue. */
 
 import { expect, test } from "vitest";
-import type { WorkerId } from "../../../src/kv/protocol/jobs.ts";
+import type { WorkerId } from "../../../src/store/protocol/jobs.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 /** Finishes all running jobs. */

@@ -2,8 +2,8 @@
 
 import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { nextStart, onStart } from "../../../src/kv/machine/jobs/pace.ts";
-import { newQueue } from "../../../src/kv/machine/jobs/records.ts";
+import { nextStart, onStart } from "../../../src/store/state/jobs/retries-and-rates.ts";
+import { newQueue } from "../../../src/store/state/jobs/records.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { WorkerWorld } from "../support/workers.ts";
 

@@ -2,9 +2,9 @@
 
 import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
-import { defineQueue, saga } from "../../../src/kv/index.ts";
-import { MAX_COMMAND_BYTES } from "../../../src/protocol/responses.ts";
-import { testCluster } from "../../../src/testing/test-cluster.ts";
+import { defineQueue, saga } from "../../../src/index.ts";
+import { MAX_COMMAND_BYTES } from "../../../src/raft/protocol/responses.ts";
+import { testCluster } from "../../../src/store/testing/test-cluster.ts";
 
 const now = new Date("2030-01-01");
 

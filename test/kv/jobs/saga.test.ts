@@ -1,10 +1,10 @@
 /** Tests of sagas. Their steps write to a list, so each test shows what has run and in which order. */
 
 import { afterEach, expect, test } from "vitest";
-import type { JobAttempt, JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
-import { saga } from "../../../src/kv/client/jobs/saga.ts";
-import type { SagaContext, SagaStep } from "../../../src/kv/client/jobs/saga.ts";
-import { pause } from "../../../src/util/scope.ts";
+import type { JobAttempt, JobHandler } from "../../../src/store/client/jobs/attempt.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
+import type { SagaContext, SagaStep } from "../../../src/store/client/jobs/saga.ts";
+import { pause } from "../../../src/raft/util/scope.ts";
 import { abortOf, WorkerWorld } from "../support/workers.ts";
 
 let world: WorkerWorld;

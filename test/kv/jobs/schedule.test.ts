@@ -1,8 +1,8 @@
 /** Tests of `schedule` and `unschedule` of a client. */
 
 import { expect, test } from "vitest";
-import type { ScheduleOptions } from "../../../src/kv/client/jobs/schedules.ts";
-import type { KvListedSchedule } from "../../../src/kv/client/lists.ts";
+import type { ScheduleOptions } from "../../../src/store/client/jobs/schedules.ts";
+import type { KvListedSchedule } from "../../../src/store/client/lists.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 

@@ -1,11 +1,11 @@
 /** Tests of schedules and appointments, with a leader whose wall clock the test sets. */
 
 import { expect, test } from "vitest";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
-import type { SetScheduleCommand } from "../../../src/kv/protocol/schedules.ts";
-import { MAX_SCHEDULES } from "../../../src/kv/machine/jobs/schedules.ts";
-import { memoryTables } from "../../../src/tables/memory.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
+import type { SetScheduleCommand } from "../../../src/store/protocol/schedules.ts";
+import { MAX_SCHEDULES } from "../../../src/store/state/jobs/schedules.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { countingTables } from "../support/counting-tables.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { TestStore, turnsUntil } from "../support/test-store.ts";

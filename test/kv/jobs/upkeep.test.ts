@@ -1,9 +1,9 @@
 /** Tests of full and forgotten queues: their refusals and warnings, and the calls that delete them. */
 
 import { expect, test } from "vitest";
-import { silentLogger } from "../../../src/interfaces/logger.ts";
-import { FORMAT_VERSION } from "../../../src/kv/protocol/commands.ts";
-import { MAX_WAITING } from "../../../src/kv/protocol/job-operations.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
+import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { abortOf } from "../support/workers.ts";

@@ -2,7 +2,7 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { afterEach, expect, test } from "vitest";
-import type { KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";
+import type { KvJobEvent } from "../../../src/store/client/jobs/attempt.ts";
 import { TestClient } from "../support/fake-members.ts";
 import { abortOf, finishesOf, WorkerWorld } from "../support/workers.ts";
 

@@ -1,7 +1,7 @@
 /** Workers under random faults. At the end, each job must have been counted once. */
 
 import { expect, test } from "vitest";
-import type { JobHandler } from "../../../src/kv/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../src/store/client/jobs/attempt.ts";
 import { seededRandom } from "../../support/random.ts";
 import type { CallName, Fate } from "../support/fake-members.ts";
 import { TestClient } from "../support/fake-members.ts";

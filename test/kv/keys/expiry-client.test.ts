@@ -1,11 +1,11 @@
 /** Tests of the options with which a client writes keys that expire. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { KvClient } from "../../../src/kv/client/client.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import { SoloMember } from "../support/solo-member.ts";
-import { INVALID } from "../../../src/kv/protocol/results.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
+import { INVALID } from "../../../src/store/protocol/results.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
 
 test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing", async () => {
   const member = await SoloMember.start();

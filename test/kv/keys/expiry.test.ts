@@ -1,10 +1,10 @@
 /** Tests of keys that expire. */
 
 import { expect, test } from "vitest";
-import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
-import { durableTables } from "../../../src/tables/durable.ts";
+import type { KvOperation } from "../../../src/store/protocol/keys.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { TestStore, turnsUntil } from "../support/test-store.ts";
 

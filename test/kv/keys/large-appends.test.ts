@@ -1,8 +1,8 @@
 /** Tests the memory that a member needs while it applies many changes of a large value. */
 
 import { expect, test } from "vitest";
-import { MAX_VALUE_LENGTH } from "../../../src/kv/protocol/values.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { answerOf } from "../../support/waits.ts";
 import { TestStore } from "../support/test-store.ts";
 

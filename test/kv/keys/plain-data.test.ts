@@ -3,7 +3,7 @@
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { fromStored, sameValue, toStored } from "../../../src/kv/protocol/values.ts";
+import { fromStored, sameValue, toStored } from "../../../src/store/protocol/values.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 
 const field = fc.oneof(fc.constantFrom("$bytes", "$$bytes", "json", "__proto__", "1"), fc.string());

@@ -1,10 +1,10 @@
 /** Tests of transactions. `machine.test.ts` also compares them with a naive store. */
 
 import { expect, test } from "vitest";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import { JobIds } from "../../../src/kv/protocol/new-jobs.ts";
-import { transactionCommand } from "../../../src/kv/client/keys.ts";
-import type { Transaction } from "../../../src/kv/client/keys.ts";
+import type { KvResult } from "../../../src/store/protocol/commands.ts";
+import { JobIds } from "../../../src/store/protocol/new-jobs.ts";
+import { transactionCommand } from "../../../src/store/client/keys.ts";
+import type { Transaction } from "../../../src/store/client/keys.ts";
 import { outcome, setUp } from "../support/client.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { KvLease } from "../../../src/kv/client/leases.ts";
+import type { KvLease } from "../../../src/store/client/leases.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
-import { Scope } from "../../../src/util/scope.ts";
+import { Scope } from "../../../src/raft/util/scope.ts";
 
 interface Setup {
   readonly clock: ManualClock;

@@ -1,9 +1,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Tables } from "../../../src/interfaces/tables.ts";
-import { Deadlines } from "../../../src/kv/machine/deadlines.ts";
-import type { Deadline } from "../../../src/kv/machine/deadlines.ts";
-import { memoryTables } from "../../../src/tables/memory.ts";
+import type { Tables } from "../../../src/raft/interfaces/tables.ts";
+import { Deadlines } from "../../../src/store/state/deadlines.ts";
+import type { Deadline } from "../../../src/store/state/deadlines.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
 
 async function takeDue(deadlines: Deadlines, time: number): Promise<Deadline[]> {
   const due: Deadline[] = [];

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { MAX_GAPS, MAX_REFERENCES } from "../../../src/kv/machine/leases.ts";
-import type { Reference } from "../../../src/kv/machine/leases.ts";
+import { MAX_GAPS, MAX_REFERENCES } from "../../../src/store/state/leases.ts";
+import type { Reference } from "../../../src/store/state/leases.ts";
 import { Coordination } from "../support/coordination.ts";
 
 test("store rule 1: a lease lasts for its TTL after it was renewed, although cluster time is rounded down", async () => {

@@ -2,8 +2,8 @@
 
 import { answerOf } from "../../support/waits.ts";
 import { expect, test } from "vitest";
-import { MAX_REFERENCES } from "../../../src/kv/machine/leases.ts";
-import type { LockMode, RequestState } from "../../../src/kv/protocol/locks.ts";
+import { MAX_REFERENCES } from "../../../src/store/state/leases.ts";
+import type { LockMode, RequestState } from "../../../src/store/protocol/locks.ts";
 import { TestStore, turnsUntil } from "../support/test-store.ts";
 
 /** Returns the id of a new lease. */

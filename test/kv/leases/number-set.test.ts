@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { hasNumber, withNumbers, withoutLowestGap } from "../../../src/kv/machine/leases.ts";
-import type { NumberSet } from "../../../src/kv/machine/leases.ts";
+import { hasNumber, withNumbers, withoutLowestGap } from "../../../src/store/state/leases.ts";
+import type { NumberSet } from "../../../src/store/state/leases.ts";
 
 const numbers = Array.from({ length: 20 }, (_, number) => number);
 

@@ -1,7 +1,7 @@
 /** Tests of leases whose cluster is replaced by a new one. There, another client can have a lease with the same id. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../../src/kv/client/client.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
 import { outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { RaftError } from "../../../src/errors.ts";
-import type { Leader } from "../../../src/kv/client/election.ts";
-import type { KvChange } from "../../../src/kv/index.ts";
-import { onAbort } from "../../../src/util/scope.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import type { Leader } from "../../../src/store/client/election.ts";
+import type { KvChange } from "../../../src/index.ts";
+import { onAbort } from "../../../src/raft/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

@@ -2,10 +2,10 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { CallOptions } from "../../../src/client/options.ts";
-import { isRaftError } from "../../../src/errors.ts";
-import type { Outcome } from "../../../src/errors.ts";
-import type { HeldLock } from "../../../src/kv/client/locks.ts";
+import type { CallOptions } from "../../../src/raft/client/options.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
+import type { Outcome } from "../../../src/raft/errors.ts";
+import type { HeldLock } from "../../../src/store/client/locks.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { Fate } from "../support/fake-members.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { HeldLock } from "../../../src/kv/client/locks.ts";
-import { onAbort } from "../../../src/util/scope.ts";
+import type { HeldLock } from "../../../src/store/client/locks.ts";
+import { onAbort } from "../../../src/raft/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { CallName, Fate } from "../support/fake-members.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { GrantLeaseCommand } from "../../../src/kv/protocol/leases.ts";
-import type { AcquireCommand } from "../../../src/kv/protocol/locks.ts";
+import type { GrantLeaseCommand } from "../../../src/store/protocol/leases.ts";
+import type { AcquireCommand } from "../../../src/store/protocol/locks.ts";
 import { Coordination } from "../support/coordination.ts";
 import { NaiveLocks } from "../../../sim/kv/naive-locks.ts";
 

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
-import { durableTables } from "../../../src/tables/durable.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { TestStore } from "../support/test-store.ts";
-import { MAX_REFERENCES } from "../../../src/kv/machine/leases.ts";
-import type { RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
-import { MAX_WAITERS } from "../../../src/kv/machine/locks.ts";
+import { MAX_REFERENCES } from "../../../src/store/state/leases.ts";
+import type { RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
+import { MAX_WAITERS } from "../../../src/store/state/locks.ts";
 import { Coordination } from "../support/coordination.ts";
 import { countingTables } from "../support/counting-tables.ts";
 

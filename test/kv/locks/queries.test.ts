@@ -1,8 +1,8 @@
 /** Tests of the queries for locks, and of those that wait. */
 
 import { expect, test } from "vitest";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
-import type { LockQuery, RequestId } from "../../../src/kv/protocol/locks.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import type { LockQuery, RequestId } from "../../../src/store/protocol/locks.ts";
 import { answerOf } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";

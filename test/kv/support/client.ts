@@ -1,9 +1,9 @@
 /** Creates clients of a `FakeCluster` and waits for their calls. */
 
-import type { RaftError } from "../../../src/errors.ts";
-import type { ClientOptions } from "../../../src/client/options.ts";
-import { KvClient } from "../../../src/kv/client/client.ts";
-import type { KvStoreOptions } from "../../../src/kv/store.ts";
+import type { RaftError } from "../../../src/raft/errors.ts";
+import type { ClientOptions } from "../../../src/raft/client/options.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

@@ -1,23 +1,22 @@
 /** Applies commands for leases, locks and jobs in the same way as the state machine: what is due expires first. */
 
-import type { Tables } from "../../../src/interfaces/tables.ts";
-import { Topics } from "../../../src/interfaces/waiting.ts";
-import { Deadlines } from "../../../src/kv/machine/deadlines.ts";
-import { JobAnswers } from "../../../src/kv/machine/jobs/answers.ts";
-import { Jobs } from "../../../src/kv/machine/jobs/jobs.ts";
-import { Keys } from "../../../src/kv/machine/keys.ts";
-import { Leases } from "../../../src/kv/machine/leases.ts";
-import type { Reference } from "../../../src/kv/machine/leases.ts";
-import { Locks } from "../../../src/kv/machine/locks.ts";
-import type { Moment } from "../../../src/kv/machine/moment.ts";
-import { executeForJob } from "../../../src/kv/machine/transactions.ts";
-import { UndoableTables } from "../../../src/kv/machine/undoable-tables.ts";
-import type { KvCommand, KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { JobCommand } from "../../../src/kv/protocol/jobs.ts";
-import type { AcquireCommand, RequestId, RequestState } from "../../../src/kv/protocol/locks.ts";
-import { LOST, OK } from "../../../src/kv/protocol/results.ts";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import { memoryTables } from "../../../src/tables/memory.ts";
+import type { Tables } from "../../../src/raft/interfaces/tables.ts";
+import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
+import { Deadlines } from "../../../src/store/state/deadlines.ts";
+import { JobAnswers } from "../../../src/store/member/jobs/answers.ts";
+import { Jobs } from "../../../src/store/state/jobs/jobs.ts";
+import { Keys } from "../../../src/store/state/keys.ts";
+import { Leases } from "../../../src/store/state/leases.ts";
+import type { Reference } from "../../../src/store/state/leases.ts";
+import { Locks } from "../../../src/store/state/locks.ts";
+import type { Moment } from "../../../src/store/state/moment.ts";
+import { executeForJob } from "../../../src/store/state/transactions.ts";
+import { UndoableTables } from "../../../src/store/state/undoable-tables.ts";
+import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
+import type { JobCommand } from "../../../src/store/protocol/jobs.ts";
+import type { AcquireCommand, RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
+import { LOST, OK } from "../../../src/store/protocol/results.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
 
@@ -37,21 +36,16 @@ export class Coordination {
   readonly #tables: UndoableTables;
 
   constructor(given: Tables = memoryTables()) {
-    const tables = new UndoableTables(given, systemClock);
+    const tables = new UndoableTables(given, () => Promise.resolve());
     this.#tables = tables;
     this.deadlines = new Deadlines(tables);
     this.leases = new Leases(tables, this.deadlines);
-    this.keys = new Keys(tables, this.deadlines, this.leases);
+    this.keys = new Keys(tables, this.deadlines, this.leases, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });
-    this.jobs = new Jobs(
-      tables,
-      this,
-      () => undefined,
-      () => undefined,
-    );
-    this.answers = new JobAnswers(this.jobs, this.leases, new Topics());
+    this.jobs = new Jobs(tables, this, { onChange: ignore, onDeadLetter: ignore, onQueue: ignore });
+    this.answers = new JobAnswers(this.jobs, this.leases, new Notifier());
   }
 
   /** Applies a command. */
@@ -163,3 +157,5 @@ export class Coordination {
     return references;
   }
 }
+
+function ignore(): void {}

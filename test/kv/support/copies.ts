@@ -1,6 +1,6 @@
 /** Starts members from older copies of their disks. */
 
-import { MemoryDisk } from "../../../src/storage/memory.ts";
+import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import type { Cluster } from "../../support/cluster.ts";
 
 type Disks = ReadonlyMap<string, MemoryDisk>;

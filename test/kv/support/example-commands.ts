@@ -1,6 +1,6 @@
 /** Examples of each command of the store, with their bytes. */
 
-import type { CommandType, KvCommand } from "../../../src/kv/protocol/commands.ts";
+import type { CommandType, KvCommand } from "../../../src/store/protocol/commands.ts";
 
 export const put = { type: "put", key: "k", value: "v" } as const;
 export const get = { type: "get", key: "k" } as const;

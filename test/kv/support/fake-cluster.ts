@@ -3,21 +3,21 @@
  * and a script decides what happens to each command, so that a client meets any situation in any order.
  */
 
-import { UNNAMED } from "../../../src/interfaces/state-machine.ts";
-import type { ClientHost } from "../../../src/server/server.ts";
-import type { RemoteStatus } from "../../../src/protocol/status.ts";
-import { silentLogger } from "../../../src/interfaces/logger.ts";
-import { RaftError, rejection } from "../../../src/errors.ts";
-import type { CompletionHandler } from "../../../src/interfaces/results.ts";
+import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
+import type { ClientHost } from "../../../src/raft/server/server.ts";
+import type { RemoteStatus } from "../../../src/raft/protocol/status.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { RaftError, rejection } from "../../../src/raft/errors.ts";
+import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import type {
   ClientLink,
   Connection,
   ConnectionHandler,
-} from "../../../src/interfaces/transport.ts";
-import type { KvQuery } from "../../../src/kv/protocol/keys.ts";
-import { kvStore } from "../../../src/kv/store.ts";
-import type { KvStore, KvStoreOptions } from "../../../src/kv/store.ts";
-import { Reads } from "../../../src/node/reads.ts";
+} from "../../../src/raft/interfaces/transport.ts";
+import type { KvQuery } from "../../../src/store/protocol/keys.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import type { KvStore, KvStoreOptions } from "../../../src/store/member/kv-store.ts";
+import { Reads } from "../../../src/raft/node/reads.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 
 /** The reaction of the leader to a command or read. */

@@ -3,25 +3,25 @@
  * call settles as that of a `KvClient` does: within its time limit, and at once when its signal aborts.
  */
 
-import type { CallOptions } from "../../../src/client/options.ts";
-import { RaftError, rejection } from "../../../src/errors.ts";
-import type { RaftErrorCode } from "../../../src/errors.ts";
-import type { Timer } from "../../../src/interfaces/clock.ts";
-import type { Answered } from "../../../src/interfaces/results.ts";
-import type { StoreCalls } from "../../../src/kv/client/calls.ts";
-import { KvElection } from "../../../src/kv/client/election.ts";
-import { ClientLeases } from "../../../src/kv/client/leases.ts";
-import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/kv/client/locks.ts";
-import type { LockOptions } from "../../../src/kv/client/locks.ts";
-import { register } from "../../../src/kv/client/registry.ts";
-import type { KvRegistration, RegisterOptions } from "../../../src/kv/client/registry.ts";
-import type { KvEvent } from "../../../src/kv/client/watch.ts";
-import type { Moment } from "../../../src/kv/machine/moment.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { CommandType } from "../../../src/kv/protocol/commands.ts";
-import type { MachineAnswer, MachineQuery } from "../../../src/kv/protocol/queries.ts";
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
-import { onAbort } from "../../../src/util/scope.ts";
+import type { CallOptions } from "../../../src/raft/client/options.ts";
+import { RaftError, rejection } from "../../../src/raft/errors.ts";
+import type { RaftErrorCode } from "../../../src/raft/errors.ts";
+import type { Timer } from "../../../src/raft/interfaces/clock.ts";
+import type { Answered } from "../../../src/raft/interfaces/results.ts";
+import type { StoreCalls } from "../../../src/store/client/calls.ts";
+import { KvElection } from "../../../src/store/client/election.ts";
+import { ClientLeases } from "../../../src/store/client/leases.ts";
+import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/store/client/locks.ts";
+import type { LockOptions } from "../../../src/store/client/locks.ts";
+import { register } from "../../../src/store/client/registry.ts";
+import type { KvRegistration, RegisterOptions } from "../../../src/store/client/registry.ts";
+import type { KvEvent } from "../../../src/store/client/watch.ts";
+import type { Moment } from "../../../src/store/state/moment.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { CommandType } from "../../../src/store/protocol/commands.ts";
+import type { MachineAnswer, MachineQuery } from "../../../src/store/protocol/queries.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
+import { onAbort } from "../../../src/raft/util/scope.ts";
 import { Coordination } from "./coordination.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { withoutWait } from "../../support/waits.ts";

@@ -1,6 +1,6 @@
 /** A source for two-phase commit in memory, whose calls a test can delay or fail. */
 
-import type { TwoPhaseSource } from "../../../src/kv/index.ts";
+import type { TwoPhaseSource } from "../../../src/store/two-phase/index.ts";
 
 type Method = "prepare" | "commit" | "abort" | "prepared";
 

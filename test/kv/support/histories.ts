@@ -1,10 +1,10 @@
 /** Random commands. They use few keys, so that they affect each other, and values of all types. */
 
 import * as fc from "fast-check";
-import type { Expectation, KvOperation, KvQuery } from "../../../src/kv/protocol/keys.ts";
-import type { TransactionCommand } from "../../../src/kv/protocol/transactions.ts";
-import { toStored } from "../../../src/kv/protocol/values.ts";
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
+import type { Expectation, KvOperation, KvQuery } from "../../../src/store/protocol/keys.ts";
+import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
+import { toStored } from "../../../src/store/protocol/values.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");
 

@@ -1,9 +1,9 @@
 /** Finds each field of each command and each nested operation in the declarations, and makes commands that name a lease there. */
 
-import { commands } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { commandIn } from "../../../src/kv/protocol/declarations.ts";
-import type { Rule, Rules } from "../../../src/util/check-options.ts";
+import { commands } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { commandIn } from "../../../src/store/protocol/declarations.ts";
+import type { Rule, Rules } from "../../../src/raft/util/check-options.ts";
 
 /** A simple value within a command. */
 interface Place {

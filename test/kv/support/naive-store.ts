@@ -1,14 +1,14 @@
 /** A simple but slow model of the store: maps, which are copied for each transaction. */
 
-import type { Moment } from "../../../src/kv/machine/moment.ts";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { Expectation, KvOperation, KvQuery } from "../../../src/kv/protocol/keys.ts";
+import type { Moment } from "../../../src/store/state/moment.ts";
+import type { KvResult } from "../../../src/store/protocol/commands.ts";
+import type { Expectation, KvOperation, KvQuery } from "../../../src/store/protocol/keys.ts";
 import type {
   KvAnswer,
   KvOperationResult,
   VersionedValue,
-} from "../../../src/kv/protocol/results.ts";
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
+} from "../../../src/store/protocol/results.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
 import type { KeyCommand } from "./histories.ts";
 
 export class NaiveStore {

@@ -1,6 +1,6 @@
 /** Commands that no client encodes in this way, with the verdicts of version 0.2.0. `npm run test:upgrade` checks them against that version. */
 
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
 
 const JSON_FIELD = "a4 6a736f6e";
 

@@ -1,8 +1,8 @@
 /** Stored texts that no client writes. Members of 0.2.0 accept them, so a store can have them. */
 
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 
 export function nested(depth: number, inner: string = ""): string {
   return `${"[".repeat(depth)}${inner}${"]".repeat(depth)}`;

@@ -1,6 +1,6 @@
 /** The clock of one process among several. A test can pause the process, as a blocked event loop does. */
 
-import type { Clock, Timer } from "../../../src/interfaces/clock.ts";
+import type { Clock, Timer } from "../../../src/raft/interfaces/clock.ts";
 
 export class ProcessClock implements Clock {
   readonly #clock: Clock;

@@ -1,10 +1,10 @@
 /** A state machine with short methods for queues and workers. */
 
-import type { Tables } from "../../../src/interfaces/tables.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
-import type { KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { EnqueueOperation } from "../../../src/kv/protocol/job-operations.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
+import type { Tables } from "../../../src/raft/interfaces/tables.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import type { KvResult } from "../../../src/store/protocol/commands.ts";
+import type { EnqueueOperation } from "../../../src/store/protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
 import type {
   AnswerOfJobs,
   ClaimedJob,
@@ -15,7 +15,7 @@ import type {
   QueueSettings,
   QueueStatus,
   WorkerId,
-} from "../../../src/kv/protocol/jobs.ts";
+} from "../../../src/store/protocol/jobs.ts";
 import { answerOf, withoutWait } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "./test-store.ts";

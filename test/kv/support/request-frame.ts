@@ -1,8 +1,8 @@
 /** Encodes frames of requests independently of the client's code, including frames that no client would send. */
 
-import { PROTOCOL_VERSION } from "../../../src/protocol/responses.ts";
-import type { ClientRequest } from "../../../src/protocol/requests.ts";
-import { encode } from "../../../src/codec/msgpack.ts";
+import { PROTOCOL_VERSION } from "../../../src/raft/protocol/responses.ts";
+import type { ClientRequest } from "../../../src/raft/protocol/requests.ts";
+import { encode } from "../../../src/raft/codec/msgpack.ts";
 
 export interface RawRequest {
   readonly kind: number;

@@ -1,11 +1,11 @@
 /** A cluster of one real member with the key-value store. */
 
-import type { ClientOptions } from "../../../src/client/options.ts";
-import { kvStore } from "../../../src/kv/store.ts";
-import { RaftNode } from "../../../src/node/node.ts";
-import type { NodeOptions } from "../../../src/node/node.ts";
-import { memoryStorage } from "../../../src/storage/memory.ts";
-import { MemoryNetwork } from "../../../src/transport/memory.ts";
+import type { ClientOptions } from "../../../src/raft/client/options.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../../src/raft/node/node.ts";
+import type { NodeOptions } from "../../../src/raft/node/node.ts";
+import { memoryStorage } from "../../../src/raft/storage/memory.ts";
+import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 export class SoloMember {

@@ -1,9 +1,9 @@
 /** A state machine with the commands of a log that the test writes. */
 
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand, KvResult } from "../../../src/kv/protocol/commands.ts";
-import type { VersionedValue } from "../../../src/kv/protocol/results.ts";
-import { KvMachine } from "../../../src/kv/machine/machine.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
+import type { VersionedValue } from "../../../src/store/protocol/results.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
 
 /** Returns how often the event loop handles other events until the promise resolves. */
 export async function turnsUntil(applied: Promise<unknown>): Promise<number> {

@@ -1,13 +1,13 @@
 /** Workers of several clients, whose members have no network. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { JobHandler, KvJobEvent } from "../../../src/kv/client/jobs/attempt.ts";
-import { JobIds } from "../../../src/kv/protocol/new-jobs.ts";
-import { Worker } from "../../../src/kv/client/jobs/worker.ts";
-import type { WorkerSettings } from "../../../src/kv/client/jobs/worker.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
-import type { JobEnd, QueueSettings } from "../../../src/kv/protocol/jobs.ts";
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
+import type { JobHandler, KvJobEvent } from "../../../src/store/client/jobs/attempt.ts";
+import { JobIds } from "../../../src/store/protocol/new-jobs.ts";
+import { Worker } from "../../../src/store/client/jobs/worker.ts";
+import type { WorkerSettings } from "../../../src/store/client/jobs/worker.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
+import type { JobEnd, QueueSettings } from "../../../src/store/protocol/jobs.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
 import { answerOf } from "../../support/waits.ts";
 import { FakeMembers, TestClient } from "./fake-members.ts";

@@ -1,9 +1,9 @@
 /** A cluster of three real members with the key-value store, and its clients. Disks, network and time are simulated. */
 
-import { KvClient } from "../../../src/kv/client/client.ts";
-import type { KvClientOptions } from "../../../src/kv/client/client.ts";
-import { kvStore } from "../../../src/kv/store.ts";
-import type { KvStoreOptions } from "../../../src/kv/store.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import type { KvClientOptions } from "../../../src/store/client/client.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";

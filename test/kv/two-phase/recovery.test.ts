@@ -1,11 +1,12 @@
 /** Tests of the recovery of two-phase commit. */
 
 import { describe, expect, test } from "vitest";
-import { twoPhaseMetrics } from "../../../src/metrics/index.ts";
-import type { MemoryDisk } from "../../../src/storage/memory.ts";
+import { twoPhaseMetrics } from "../../../src/store/metrics/index.ts";
+import type { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { copyOf } from "../support/copies.ts";
 import { Gate, hang, refuse } from "../support/fake-source.ts";
 import { EVERYWHERE, loggerFor, NOWHERE, order, Shop } from "./shop.ts";
+import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
 /** Leaves a decided transaction that these sources have not committed. Returns its id. */
 async function leaveDecided(
@@ -53,7 +54,7 @@ test("two-phase rule 3: recovery ends nothing while it only reaches a member tha
   for (const other of cluster.ids) if (other !== id) cluster.network.cut("client 0", other);
   await leaveDecided(shop, ["b"]);
 
-  void client.twoPhase("orders", { b: shop.b }).recover();
+  void twoPhase(client, "orders", { b: shop.b }).recover();
   await shop.clock.advance(15_000);
 
   expect(shop.b.calls.filter((call) => call === "prepared")).toHaveLength(2);
@@ -83,7 +84,7 @@ test("two-phase rules 7 and 11: processes that know one source each finish a tra
   const id = await leaveDecided(shop, ["a", "b"]);
   const { client } = shop.process();
 
-  void client.twoPhase("orders", { a: shop.a }).recover();
+  void twoPhase(client, "orders", { a: shop.a }).recover();
   await shop.clock.advance(5000);
 
   expect(await shop.state()).toEqual({ ...EVERYWHERE, b: [], prepared: 1, records: 1 });
@@ -92,7 +93,7 @@ test("two-phase rules 7 and 11: processes that know one source each finish a tra
   );
   expect(shop.events.at(-1)).toMatchObject({ type: "unknown-source", source: "b", id });
   expect(shop.warnings).toEqual([expect.stringContaining('this process has no source "b"')]);
-  void client.twoPhase("orders", { b: shop.b }).recover();
+  void twoPhase(client, "orders", { b: shop.b }).recover();
   await shop.clock.advance(100);
   expect(await shop.state()).toEqual(EVERYWHERE);
 });
@@ -151,7 +152,7 @@ test("recovery ignores the changes of other names and of other programs", async 
   await leaveDecided(shop, ["b"]);
   shop.a.changes.set("by hand", []);
 
-  void shop.process().client.twoPhase("refunds", { a: shop.a, b: shop.b }).recover();
+  void twoPhase(shop.process().client, "refunds", { a: shop.a, b: shop.b }).recover();
   await shop.clock.advance(100);
 
   expect(await shop.state()).toMatchObject({ prepared: 4, records: 1 });
@@ -233,7 +234,7 @@ test.each([
   const odd = { ...(record?.value as object), id: id.slice(0, 36), ...change };
   await shop.clock.settle(client.put(`_two-phase/${id.slice(0, 36)}`, odd));
 
-  const listed = await shop.clock.settle(client.listTwoPhase());
+  const listed = await shop.clock.settle(listTwoPhase(client));
   const metrics = await shop.clock.settle(twoPhaseMetrics(await shop.world.cluster.leader()));
   await shop.recover(1000);
 

@@ -1,12 +1,13 @@
 /** Tests of the coordinator of two-phase commit. */
 
 import { expect, expectTypeOf, test } from "vitest";
-import { RaftError } from "../../../src/errors.ts";
-import type { TwoPhaseTransaction } from "../../../src/kv/index.ts";
-import { testCluster } from "../../../src/testing/index.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import type { TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
+import { testCluster } from "../../../src/store/testing/index.ts";
 import { FakeSource, Gate, hang, refuse } from "../support/fake-source.ts";
 import { EVERYWHERE, NOWHERE, order, Shop } from "./shop.ts";
 import type { Sources } from "./shop.ts";
+import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
 type Tx = TwoPhaseTransaction<Sources>;
 
@@ -203,7 +204,7 @@ test.each([
 
   expect(pending).toEqual(["a"]);
   expect(await shop.state()).toEqual({ ...EVERYWHERE, a: [], prepared: 1, records: 1 });
-  const [listed] = await shop.clock.settle(client.listTwoPhase());
+  const [listed] = await shop.clock.settle(listTwoPhase(client));
   expect(listed).toMatchObject({ id, name: "orders", sources: ["a", "b"], pending: ["a"] });
   expect(listed?.ageMs).toBeGreaterThanOrEqual(5000);
   expect(shop.events).toMatchObject([{ type: "failed", source: "a", id }]);
@@ -227,27 +228,27 @@ test("a transaction in a test cluster survives a new leader, and recovery finish
   const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
   b.before = { prepare: () => db.killLeader(), commit: () => (gate.open(), hang()) };
   const instance = db.connect();
-  const running = instance.twoPhase("orders", { a, b }).run(order);
+  const running = twoPhase(instance, "orders", { a, b }).run(order);
   await gate.wait();
   await instance.crash();
   expect((await running).pending).toContain("b");
 
   b.before = {};
-  void db.twoPhase("orders", { a, b }).recover();
+  void twoPhase(db, "orders", { a, b }).recover();
   await db.advance(5000);
 
-  expect([a.rows, b.rows, await db.listTwoPhase()]).toEqual([["row"], ["row"], []]);
+  expect([a.rows, b.rows, await listTwoPhase(db)]).toEqual([["row"], ["row"], []]);
 });
 
 test("invalid arguments are refused with a message that names them", async () => {
   await using db = await testCluster();
   const a = new FakeSource();
-  const orders = db.twoPhase("orders", { a });
+  const orders = twoPhase(db, "orders", { a });
 
-  expect(() => db.twoPhase("", { a })).toThrow("the name of a two-phase commit must be");
-  expect(() => db.twoPhase("orders", {})).toThrow("the sources must be an object");
-  expect(() => db.twoPhase("orders", [a] as never)).toThrow("the sources must be an object");
-  expect(() => db.twoPhase("orders", { a: {} as never })).toThrow('the source "a" must be');
+  expect(() => twoPhase(db, "", { a })).toThrow("the name of a two-phase commit must be");
+  expect(() => twoPhase(db, "orders", {})).toThrow("the sources must be an object");
+  expect(() => twoPhase(db, "orders", [a] as never)).toThrow("the sources must be an object");
+  expect(() => twoPhase(db, "orders", { a: {} as never })).toThrow('the source "a" must be');
   expect(() => orders.recover({ intervalMs: 0 })).toThrow("intervalMs must be");
   const invalid = { code: "RAFT_INVALID_OPTION", outcome: "rejected" };
   await expect(orders.run(undefined as never)).rejects.toMatchObject(invalid);

@@ -2,13 +2,15 @@
 
 import assert from "node:assert/strict";
 import { onTestFinished } from "vitest";
-import type { Logger } from "../../../src/interfaces/logger.ts";
-import type { KvClient, KvTwoPhase, TwoPhaseTransaction } from "../../../src/kv/index.ts";
-import { onEvent } from "../../../src/metrics/index.ts";
-import type { MonitoringEvents } from "../../../src/util/channels.ts";
+import type { Logger } from "../../../src/raft/interfaces/logger.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
+import type { KvTwoPhase, TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
+import { onEvent } from "../../../src/store/metrics/index.ts";
+import type { MonitoringEvents } from "../../../src/raft/util/channels.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { FakeSource } from "../support/fake-source.ts";
 import { World } from "../support/world.ts";
+import { twoPhase } from "../../../src/store/two-phase/index.ts";
 
 export type Sources = { readonly a: FakeSource; readonly b: FakeSource };
 
@@ -50,7 +52,7 @@ export class Shop {
   process(): { readonly client: KvClient; readonly orders: KvTwoPhase<Sources> } {
     const logger = loggerFor(this.warnings);
     const client = this.world.client("n1", { endpoints: ["n1:1", "n2:1", "n3:1"], logger });
-    return { client, orders: client.twoPhase("orders", { a: this.a, b: this.b }) };
+    return { client, orders: twoPhase(client, "orders", { a: this.a, b: this.b }) };
   }
 
   /** Runs recovery in a new process for a while. */

@@ -1,10 +1,10 @@
 /** Tests of `client.cache` at a cluster whose members share one state machine. */
 
 import { expect, test } from "vitest";
-import { Calls } from "../../../src/client/calls.ts";
-import { RaftError } from "../../../src/errors.ts";
-import { KvCache } from "../../../src/kv/client/cache.ts";
-import type { ChangeReader, Step } from "../../../src/kv/client/watch.ts";
+import { Calls } from "../../../src/raft/client/calls.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import { KvCache } from "../../../src/store/client/cache.ts";
+import type { ChangeReader, Step } from "../../../src/store/client/watch.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 
 /** Returns the state at a log index, which is also the value of the only key. */

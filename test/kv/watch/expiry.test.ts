@@ -1,8 +1,8 @@
 /** Tests of the changes that a state machine reports to watches when keys expire, and when a transaction fails. */
 
 import { expect, test } from "vitest";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { changesFrom } from "../../../src/kv/protocol/changes.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { changesFrom } from "../../../src/store/protocol/changes.ts";
 import { TestStore } from "../support/test-store.ts";
 
 /** Applies commands as one batch, each at its cluster time. Returns the changes, with their log index relative to the batch. */

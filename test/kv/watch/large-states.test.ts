@@ -1,13 +1,13 @@
 /** Tests of a state that the client reads in several pages while it changes. */
 
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
-import { fromStored } from "../../../src/kv/protocol/values.ts";
-import type { KvValue } from "../../../src/kv/protocol/values.ts";
-import type { KvEvent } from "../../../src/kv/client/watch.ts";
-import { compareText } from "../../../src/codec/text.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvOperation } from "../../../src/store/protocol/keys.ts";
+import { fromStored } from "../../../src/store/protocol/values.ts";
+import type { KvValue } from "../../../src/store/protocol/values.ts";
+import type { KvEvent } from "../../../src/store/client/watch.ts";
+import { compareText } from "../../../src/raft/codec/text.ts";
 import { seededRandom } from "../../support/random.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { FakeCluster } from "../support/fake-cluster.ts";

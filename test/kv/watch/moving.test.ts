@@ -1,8 +1,8 @@
 /** Tests of watches in a cluster of real nodes whose members fail. Disks, network and time are simulated. */
 
 import { expect, test } from "vitest";
-import type { KvClient } from "../../../src/kv/client/client.ts";
-import type { KvEvent } from "../../../src/kv/client/watch.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
+import type { KvEvent } from "../../../src/store/client/watch.ts";
 import { World } from "../support/world.ts";
 
 /** Follows the key `n`, whose value increases by 1 with each write. */

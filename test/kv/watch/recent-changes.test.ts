@@ -2,11 +2,11 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { StoredValue } from "../../../src/kv/protocol/values.ts";
-import { answerWith, changesFrom, sizeOfChange } from "../../../src/kv/protocol/changes.ts";
-import type { Changes, KvChange, Selection } from "../../../src/kv/protocol/changes.ts";
-import { RecentChanges } from "../../../src/kv/machine/watch/recent-changes.ts";
-import { readInteger } from "../../../src/codec/bytes.ts";
+import type { StoredValue } from "../../../src/store/protocol/values.ts";
+import { answerWith, changesFrom, sizeOfChange } from "../../../src/store/protocol/changes.ts";
+import type { Changes, KvChange, Selection } from "../../../src/store/protocol/changes.ts";
+import { RecentChanges } from "../../../src/store/member/watch/recent-changes.ts";
+import { readInteger } from "../../../src/raft/codec/bytes.ts";
 import { value as anyValue } from "../support/histories.ts";
 
 const ALL: Selection = { isPrefix: true, text: "" };

@@ -1,12 +1,12 @@
 /** Tests of `client.watch` at a cluster whose members share one state machine. */
 
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
-import { RaftError } from "../../../src/errors.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvOperation } from "../../../src/kv/protocol/keys.ts";
-import { kvStore } from "../../../src/kv/store.ts";
-import type { KvEvent } from "../../../src/kv/client/watch.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvOperation } from "../../../src/store/protocol/keys.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import type { KvEvent } from "../../../src/store/client/watch.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 

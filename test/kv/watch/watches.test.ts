@@ -1,11 +1,11 @@
 /** Tests of the polls that wait at a member. */
 
 import { expect, test } from "vitest";
-import type { Wait } from "../../../src/interfaces/waiting.ts";
-import { changesFrom } from "../../../src/kv/protocol/changes.ts";
-import type { Changes, ChangesAnswer, Selection } from "../../../src/kv/protocol/changes.ts";
-import { PROGRESS_EVERY_MS } from "../../../src/kv/machine/watch/waiting-polls.ts";
-import { Watches } from "../../../src/kv/machine/watch/watches.ts";
+import type { Wait } from "../../../src/raft/interfaces/waiting.ts";
+import { changesFrom } from "../../../src/store/protocol/changes.ts";
+import type { Changes, ChangesAnswer, Selection } from "../../../src/store/protocol/changes.ts";
+import { PROGRESS_EVERY_MS } from "../../../src/store/member/watch/waiting-polls.ts";
+import { Watches } from "../../../src/store/member/watch/watches.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { answerOf } from "../../support/waits.ts";
 

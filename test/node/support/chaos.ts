@@ -4,7 +4,7 @@
  * during the run and after all members have recovered.
  */
 
-import { isRaftError } from "../../../src/errors.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalNode, JournalOptions, Server } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";

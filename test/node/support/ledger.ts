@@ -1,10 +1,10 @@
 /** A cluster whose state is a table, in memory or on a disk that a test can change behind the back of its member. */
 
-import type { StateMachine } from "../../../src/interfaces/state-machine.ts";
-import type { Tables } from "../../../src/interfaces/tables.ts";
-import type { Verification } from "../../../src/interfaces/verification.ts";
-import { durableTables } from "../../../src/tables/durable.ts";
-import { memoryTables } from "../../../src/tables/memory.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { Verification } from "../../../src/raft/interfaces/verification.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { numberCodec, TestDisk } from "../../tables/support.ts";

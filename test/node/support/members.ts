@@ -1,7 +1,7 @@
 /** Starts clusters that grow, and changes their members. */
 
-import type { MemberChange } from "../../../src/interfaces/members.ts";
-import { MemoryDisk } from "../../../src/storage/memory.ts";
+import type { MemberChange } from "../../../src/raft/interfaces/members.ts";
+import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalNode, JournalOptions } from "../../support/cluster.ts";
 

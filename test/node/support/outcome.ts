@@ -1,10 +1,10 @@
 /** Helpers for the outcomes of calls and for the messages between nodes. */
 
-import { nameOf } from "../../../src/core/founding.ts";
-import { isRaftError } from "../../../src/errors.ts";
-import type { RaftError } from "../../../src/errors.ts";
-import type { PeerMessage } from "../../../src/interfaces/transport.ts";
-import type { DeliveryPolicy } from "../../../src/transport/memory.ts";
+import { nameOf } from "../../../src/raft/core/founding.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
+import type { RaftError } from "../../../src/raft/errors.ts";
+import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
+import type { DeliveryPolicy } from "../../../src/raft/transport/memory.ts";
 
 /** Returns the error with which the promise rejects. Throws if it resolves. */
 export async function failureOf(promise: Promise<unknown>): Promise<RaftError> {

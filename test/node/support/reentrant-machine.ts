@@ -4,9 +4,9 @@
  */
 
 import { strict as assert } from "node:assert";
-import type { RaftError } from "../../../src/errors.ts";
-import type { RaftNode } from "../../../src/node/node.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/interfaces/state-machine.ts";
+import type { RaftError } from "../../../src/raft/errors.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 export type Kind = "command" | "read" | "local";

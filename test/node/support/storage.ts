@@ -1,6 +1,6 @@
 /** Storages whose methods are replaced in tests. */
 
-import type { Storage } from "../../../src/interfaces/storage.ts";
+import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 
 /** Returns the storage with some of its methods replaced. */
 export function withMethods(storage: Storage, methods: Partial<Storage>): Storage {

@@ -2,11 +2,11 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { RaftNode } from "quorate";
-import { KvClient, kvStore } from "quorate/kv";
-import { fileStorage } from "quorate/storage";
+import { fileStorage, RaftNode, TcpTransport } from "quorate/raft";
+import { connect } from "quorate";
+import { kvStore } from "quorate/kv";
 import { levelTables } from "quorate/tables";
-import { TcpClientLink, TcpTransport } from "quorate/tcp";
+import { TcpClientLink } from "quorate/client";
 import { useStore } from "./use-store.mjs";
 
 /** Starts three members twice with the same data. Returns the number of finished jobs after each start. */
@@ -31,7 +31,7 @@ export async function scenario() {
     const nodes = await Promise.all(members.map(start));
     const endpoints = members.map(({ address }) => address);
     const link = new TcpClientLink({ tls: tlsOf("client") });
-    const jobs = await useStore(KvClient.connect({ endpoints, link, timeoutMs: 30_000 }));
+    const jobs = await useStore(connect({ endpoints, link, timeoutMs: 30_000 }));
     await Promise.all(nodes.map((node) => node.stop()));
     return jobs;
   };

@@ -1,6 +1,6 @@
 // Simulates a state machine and the handler of a queue.
 
-import { jsonCommand, jsonState } from "quorate";
+import { jsonCommand, jsonState } from "quorate/raft";
 import { simulate } from "quorate/sim";
 
 /** Returns the hashes of both simulations. */
@@ -15,7 +15,7 @@ export async function simulation() {
   const jobs = await simulate({
     ...options,
     jobs: { mail: async (_, tx) => tx.increment("sent") },
-    workload: ({ store }) => store.queue("mail").enqueue({}),
+    workload: ({ db }) => db.queue("mail").enqueue({}),
   });
   return `${machine.hash} ${jobs.hash}`;
 }

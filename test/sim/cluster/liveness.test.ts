@@ -2,7 +2,7 @@
 
 import { runApplication } from "../../../sim/cluster/run.ts";
 import { expect, test } from "vitest";
-import type { StateMachine } from "../../../src/interfaces/state-machine.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Application } from "../../../sim/cluster/application.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { kvApplication } from "../../../sim/kv/application.ts";

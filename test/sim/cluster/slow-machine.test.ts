@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { slowed, withSlowSnapshots } from "../../../sim/cluster/slow-machine.ts";
-import type { StateMachine } from "../../../src/interfaces/state-machine.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 
 function machineOf(seen: number[]): StateMachine<number, undefined, readonly number[]> {
   return {

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/custom/index.ts";
 import type { StoreEnd, SimulateStoreOptions } from "../../../sim/custom/index.ts";
-import type { KvJob } from "../../../src/kv/client/jobs/attempt.ts";
-import { saga } from "../../../src/kv/client/jobs/saga.ts";
+import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
 
 interface Order {
   readonly order: number;
@@ -26,8 +26,8 @@ class Bank {
 
 const SHORT = { members: 1, durationMs: 2000, shrinkRuns: 0 };
 
-const queued: SimulateStoreOptions<Bank>["workload"] = ({ store, random }) =>
-  store.queue("invoice").enqueue({ order: random.below(1_000_000) });
+const queued: SimulateStoreOptions<Bank>["workload"] = ({ db, random }) =>
+  db.queue("invoice").enqueue({ order: random.below(1_000_000) });
 
 const handler = (): undefined => undefined;
 
@@ -64,10 +64,10 @@ test("all writes of a handler take effect once and each saga is complete or undo
         return saga([step("flight"), step("hotel")])(job as KvJob<Order>, tx);
       },
     },
-    workload: async ({ store, random }) => {
-      await store.queue("trip").configure({ maxAttempts: 5, backoff: { baseMs: 10 } });
+    workload: async ({ db, random }) => {
+      await db.queue("trip").configure({ maxAttempts: 5, backoff: { baseMs: 10 } });
       const order = random.below(1_000_000);
-      await store.transaction(async (tx) => {
+      await db.transaction(async (tx) => {
         tx.put(`order/${order}`, 1);
         tx.enqueue("invoice", { order });
       });
@@ -140,10 +140,10 @@ test("a workload that saves an order and adds its job in two calls is found, bec
     members: 3,
     callsPerSecond: 200,
     jobs: { mail: (job: KvJob<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
-    workload: async ({ store, random }) => {
+    workload: async ({ db, random }) => {
       const order = random.below(1_000_000);
-      await store.put(`order/${order}`, 1);
-      await store.queue("mail").enqueue({ order });
+      await db.put(`order/${order}`, 1);
+      await db.queue("mail").enqueue({ order });
     },
     atEnd({ keys }) {
       for (const key of keys.keys())

@@ -1,6 +1,6 @@
 /** State machines for tests of `simulate`: correct ones, and some with typical bugs. */
 
-import type { AppliedCommand, StateMachine } from "../../../src/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { SimulatedClient } from "../../../sim/custom/index.ts";
 
 /** A correct machine. It counts how often each name was proposed, and returns that count. */

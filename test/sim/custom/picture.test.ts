@@ -12,7 +12,7 @@ import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { simulate } from "../../../sim/custom/index.ts";
 import type { SimulatedClient } from "../../../sim/custom/index.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/index.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/index.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
 
 const path = process.env["PICTURE"];

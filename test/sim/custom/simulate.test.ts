@@ -1,8 +1,8 @@
 /** Tests of `simulate`: correct machines pass, and bugs are found, described and reproduced. */
 
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { withClients } from "../../../src/server/with-clients.ts";
-import { isRaftError } from "../../../src/errors.ts";
+import { withClients } from "../../../src/raft/server/with-clients.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
 import { simulate, SimulationError } from "../../../sim/custom/index.ts";
 import type { SimulatedClient, SimulateOptions } from "../../../sim/custom/index.ts";
 import { settingsOf } from "../../../sim/custom/options.ts";

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { snapshotUnderLoad } from "../../../sim/custom/snapshot-under-load.ts";
 import { GoldenLog } from "../../../sim/safety/ghost.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 
 const INDEX = 6;
 

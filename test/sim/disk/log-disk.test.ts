@@ -1,8 +1,8 @@
 /** Tests of the simulated disk with the files of a log. */
 
 import { describe, expect, test } from "vitest";
-import type { RaftError } from "../../../src/errors.ts";
-import { LogStorage } from "../../../src/storage/log/storage.ts";
+import type { RaftError } from "../../../src/raft/errors.ts";
+import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import type { Damage } from "../../../sim/engine/trace.ts";
 import { DurableLog, isSegment } from "../../../sim/disk/durable-log.ts";
 import { contentOf } from "../../../sim/disk/files.ts";

@@ -4,8 +4,8 @@ import { describe, expect, test } from "vitest";
 import { HistoryRecorder } from "../../../sim/history/history.ts";
 import type { Operation } from "../../../sim/history/history.ts";
 import { RecordedClient } from "../../../sim/history/recorded-client.ts";
-import { RaftError } from "../../../src/errors.ts";
-import type { KvClient } from "../../../src/kv/client/client.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
+import type { KvClient } from "../../../src/store/client/client.ts";
 
 const key = "k";
 

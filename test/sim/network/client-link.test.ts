@@ -2,9 +2,9 @@
 
 import { addressOf, idOf } from "../../../sim/schedule/schedule.ts";
 import { expect, test } from "vitest";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import { silentLogger } from "../../../src/interfaces/logger.ts";
-import type { Connection, TransportHandler } from "../../../src/interfaces/transport.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import type { Connection, TransportHandler } from "../../../src/raft/interfaces/transport.ts";
 import { ClientNetwork, SimClientLink } from "../../../sim/network/client-link.ts";
 import { SimNetwork, SimTransport } from "../../../sim/network/network.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";

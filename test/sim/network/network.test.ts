@@ -2,14 +2,14 @@
 
 import { addressOf, idOf } from "../../../sim/schedule/schedule.ts";
 import { describe, expect, test } from "vitest";
-import { systemClock } from "../../../src/interfaces/clock.ts";
-import { silentLogger } from "../../../src/interfaces/logger.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
 import type {
   PeerMessage,
   TransportContext,
   TransportHandler,
-} from "../../../src/interfaces/transport.ts";
-import { encodeMessage } from "../../../src/transport/messages.ts";
+} from "../../../src/raft/interfaces/transport.ts";
+import { encodeMessage } from "../../../src/raft/transport/messages.ts";
 import { SimNetwork, SimTransport } from "../../../sim/network/network.ts";
 import type { NetworkModel } from "../../../sim/schedule/schedule.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { SMALL_BYTES } from "../../../sim/schedule/action.ts";
-import { heartbeat } from "../../../src/testing/transport-world.ts";
-import { encodeMessage } from "../../../src/transport/messages.ts";
+import { heartbeat } from "../../../src/raft/conformance/transport-world.ts";
+import { encodeMessage } from "../../../src/raft/transport/messages.ts";
 
 test("a link that loses large messages passes a heartbeat", () => {
   const parts = encodeMessage(heartbeat("n1/0123456789abcdef", "n2/0123456789abcdef", 1));

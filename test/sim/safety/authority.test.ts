@@ -1,8 +1,8 @@
 /** Tests of property L8 for leaders. */
 
 import { beforeEach, expect, test } from "vitest";
-import type { RaftState } from "../../../src/core/state.ts";
-import type { Role, Term } from "../../../src/core/types.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { Role, Term } from "../../../src/raft/core/types.ts";
 import { DurableState } from "../../../sim/disk/durable-state.ts";
 import { AuthorityChecks } from "../../../sim/safety/authority.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";

@@ -11,12 +11,12 @@ import { QueueLimits } from "../../../sim/kv/queue-limits.ts";
 import { problemOf } from "../../../sim/kv/schedule-checks.ts";
 import { counterOf, orderOf } from "../../../sim/kv/worker-program.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../src/kv/protocol/jobs.ts";
-import type { QueueSettings } from "../../../src/kv/protocol/jobs.ts";
-import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
+import type { QueueSettings } from "../../../src/store/protocol/jobs.ts";
+import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;

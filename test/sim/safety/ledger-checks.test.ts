@@ -9,11 +9,11 @@ import type { KvOperation } from "../../../sim/kv/operation.ts";
 import { says } from "../../../sim/kv/process.ts";
 import type { LedgerAnswer } from "../../../sim/kv/process.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
-import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
-import { toStored } from "../../../src/kv/protocol/values.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
+import { toStored } from "../../../src/store/protocol/values.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 
 const RUN: Run = { id: "1.1", stamp: "s1", read: { a: null }, written: { b: "s1" }, addsJob: true };
 const SECOND_RUN: Run = { ...RUN, stamp: "s2", written: { b: "s2" } };

@@ -7,9 +7,9 @@ import { LOCK, says } from "../../../sim/kv/process.ts";
 import type { Step } from "../../../sim/kv/process.ts";
 import { ProgramChecks } from "../../../sim/kv/program-checks.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { KvCommand } from "../../../src/kv/protocol/commands.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;

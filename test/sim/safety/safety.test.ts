@@ -7,19 +7,19 @@ import type {
   AppendEntriesResponse,
   AppendEntriesSuccess,
   PreVote,
-} from "../../../src/core/message.ts";
-import type { FoundingState } from "../../../src/core/founding.ts";
-import { append as appendTo } from "../../../src/core/log.ts";
-import { defaultRaftOptions } from "../../../src/core/options.ts";
-import { newProgress } from "../../../src/core/progress.ts";
-import { Raft } from "../../../src/core/raft.ts";
-import type { RaftState } from "../../../src/core/state.ts";
-import type { Configuration, ConfigurationEntry, Entry } from "../../../src/core/types.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
-import type { Change } from "../../../src/storage/log/format.ts";
-import { encodeEntries } from "../../../src/codec/log-entries.ts";
-import { kvStore } from "../../../src/kv/store.ts";
+} from "../../../src/raft/core/message.ts";
+import type { FoundingState } from "../../../src/raft/core/founding.ts";
+import { append as appendTo } from "../../../src/raft/core/log.ts";
+import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
+import { newProgress } from "../../../src/raft/core/progress.ts";
+import { Raft } from "../../../src/raft/core/raft.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { Configuration, ConfigurationEntry, Entry } from "../../../src/raft/core/types.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import type { Change } from "../../../src/raft/storage/log/format.ts";
+import { encodeEntries } from "../../../src/raft/codec/log-entries.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { DurableState } from "../../../sim/disk/durable-state.ts";
 import { KvChecks } from "../../../sim/kv/checks.ts";
 import { ClientChecks } from "../../../sim/kv/client-checks.ts";

@@ -10,11 +10,11 @@ import { TwoPhaseChecks } from "../../../sim/kv/two-phase-checks.ts";
 import { counterOfOrder } from "../../../sim/kv/two-phase-program.ts";
 import { Ghost } from "../../../sim/safety/ghost.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
-import { keyOf } from "../../../src/kv/client/two-phase/records.ts";
-import { encodeCommand } from "../../../src/kv/protocol/commands.ts";
-import type { TransactionOperation } from "../../../src/kv/protocol/transactions.ts";
-import { toStored } from "../../../src/kv/protocol/values.ts";
-import { encodeSessionCommand } from "../../../src/protocol/sessions.ts";
+import { keyOf } from "../../../src/store/two-phase/records.ts";
+import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
+import { toStored } from "../../../src/store/protocol/values.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 
 const key = keyOf("id");
 const BEGIN = { type: "put", key, value: "preparing" } as const;

@@ -1,8 +1,8 @@
 /** A simulated disk with its own scheduler, for tests, and processes that have a log storage open on it. */
 
 import { expect } from "vitest";
-import type { Write } from "../../../src/core/types.ts";
-import { LogStorage } from "../../../src/storage/log/storage.ts";
+import type { Write } from "../../../src/raft/core/types.ts";
+import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { Device } from "../../../sim/disk/device.ts";
 import { LogDisk } from "../../../sim/disk/log-disk.ts";
 import { Rng } from "../../../sim/util/random.ts";

@@ -1,9 +1,0 @@
-/** Exports of `quorate/admin`, for tools that work with the data of stopped members: backup files, recovery, and the log. */
-
-export { readBackup, writeBackup } from "../storage/backup-file.ts";
-export type { Backup } from "../interfaces/state-machine.ts";
-export { readLog, verifyLog } from "./log.ts";
-export type { DescribedEntry, LogContent, LogRange, LogVerdict } from "./log.ts";
-export type { Damage } from "../storage/log/inspection.ts";
-export { foundCluster, Survivor } from "./recovery.ts";
-export type { Founder, SurvivorIdentity } from "./recovery.ts";

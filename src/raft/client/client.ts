@@ -1,0 +1,268 @@
+/**
+ * The client of any state machine. It finds the leader, keeps a session, and retries, so that each command takes effect at
+ * most once.
+ *
+ * Calls are pipelined: calls made in one turn of the event loop are sent in one frame. Calls that do not await each
+ * other run concurrently and can take effect in any order.
+ */
+
+import { unpackChecked } from "../codec/rules.ts";
+import { verificationRule } from "../codec/verification.ts";
+import type { LogIndex } from "../core/types.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
+import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type {
+  AnswerOf,
+  Answered,
+  Applied,
+  CommandOf,
+  QueryOf,
+  ReadArguments,
+  ResultOf,
+} from "../interfaces/results.ts";
+import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { Verification } from "../interfaces/verification.ts";
+import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
+import { orReject } from "../util/promises.ts";
+import { Calls } from "./calls.ts";
+import { decodeResult } from "../protocol/encoded-result.ts";
+import { encodeMemberRequest } from "../protocol/requests.ts";
+import type { MemberRequest } from "../protocol/requests.ts";
+import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
+import { membersFrom, statusFrom } from "../protocol/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
+
+const VERIFY_TIMEOUT_MS = 3_600_000;
+
+/**
+ * A client of a state machine whose members were started with `withClients`. It can run in any process that reaches them.
+ *
+ * ```ts
+ * const endpoints = ["10.0.0.1:7000", "10.0.0.2:7000"];
+ * const counter = RaftClient.connect<Counter>({ endpoints, stateMachine: "counter" });
+ * const { index, result } = await counter.propose(Uint8Array.of(5));
+ * const { answer } = await counter.read();
+ * await counter.close();
+ * ```
+ *
+ * In TypeScript, `connect<Counter>` derives the types of queries, results and answers from the state machine `Counter`. Without a
+ * type argument, they are `unknown`.
+ *
+ * Calls reject with a `RaftError`. Its `outcome` is `"rejected"` only if the command certainly has no effect, now or
+ * later. The most common codes are:
+ *
+ * - `RAFT_TIMEOUT`: the call did not finish within its `timeoutMs`.
+ * - `RAFT_ABORTED`: the call was aborted by its `signal`.
+ * - `RAFT_STOPPED`: the client was closed.
+ * - `RAFT_OVERLOADED`: the client has `maxPending` unfinished calls.
+ * - `RAFT_INVALID_COMMAND`, `RAFT_INVALID_OPTION`: an argument is invalid.
+ * - `RAFT_TOO_LARGE`: the command or the query is too large.
+ * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
+ *   client received an answer.
+ * - `RAFT_WRONG_STATE_MACHINE`: the members run another state machine than the one in the option `stateMachine`.
+ * - `RAFT_ROLLED_BACK`: the cluster has lost writes that this client has seen.
+ * - `RAFT_HANDSHAKE_REFUSED`, `RAFT_WRONG_CLUSTER` and others: every endpoint refuses this client permanently.
+ *
+ * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when
+ * they are replaced one by one, even if none of its endpoints exists any more. If it cannot reach the addresses that the members
+ * use among themselves, it depends on its endpoints. One is enough: a member passes the client on to the leader.
+ *
+ * **Another cluster.** The client stays with the cluster that it has used first. It refuses a member of another cluster, for
+ * example one that has lost its disk and started a new, empty cluster. If all data was deleted on purpose, the client accepts
+ * the new cluster as soon as that has members at all former addresses; otherwise create a new client.
+ *
+ * **A cluster that was rolled back.** If the members are started from older copies of their data, and the client has seen a later
+ * state, its commands and reads reject with `RAFT_ROLLED_BACK` until a new cluster takes over. A local read only does so when the
+ * client has noticed the rollback; until then, it cannot tell such a member from one that lags.
+ */
+export class RaftClient<Machine extends StateMachine = StateMachine> implements AsyncDisposable {
+  readonly #calls: Calls;
+
+  /**
+   * Creates a client for the members at one address `host:port`, at several addresses, or with more options. It connects with the
+   * first call; use `waitForLeader` to wait for the cluster. Throws `RAFT_INVALID_OPTION`.
+   */
+  static connect<Machine extends StateMachine = StateMachine>(
+    options: ConnectOptions,
+  ): RaftClient<Machine> {
+    return new RaftClient(new Calls(options));
+  }
+
+  /**
+   * Use `connect` instead. The constructor is for clients that have methods of their own, such as `KvClient`.
+   *
+   * @hidden
+   */
+  constructor(calls: Calls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * Replicates a command of at most 8 MiB. Resolves when it is on the disks of a majority and applied, with the result that the
+   * state machine has returned. The bytes are copied.
+   *
+   * Rejects with `RAFT_APPLY_FAILED` and the outcome `"unknown"` if the command was applied, but its result is not plain data
+   * or is longer than 8 MiB.
+   */
+  propose(command: CommandOf<Machine>, options?: CallOptions): Promise<Applied<ResultOf<Machine>>> {
+    return orReject(() => {
+      if (!(command instanceof Uint8Array)) {
+        const text = `a command must be a Uint8Array, not ${format(command)}`;
+        throw rejection("RAFT_INVALID_COMMAND", text);
+      }
+      return this.#calls.propose(new Uint8Array(command), acceptResult<ResultOf<Machine>>, options);
+    });
+  }
+
+  /**
+   * Passes a query to the state machine and resolves with its answer. The query must be plain data of at most 16 KiB in
+   * MessagePack. It can be left out if the state machine needs none. A query that waits for a change (see `Notifier`) lasts until
+   * `timeoutMs`, delays no other call, and is repeated if the client moves to another member.
+   *
+   * Rejects with `RAFT_QUERY_FAILED` if the state machine throws an error, or if its answer is not plain data or is longer than
+   * 8 MiB.
+   */
+  read(
+    ...asked: ReadArguments<QueryOf<Machine>, ReadOptions>
+  ): Promise<Answered<AnswerOf<Machine>>> {
+    const [query, options] = asked as [query?: unknown, options?: ReadOptions];
+    return orReject(() => this.#calls.read(query, acceptAnswer<AnswerOf<Machine>>, options));
+  }
+
+  /** Returns the status of the connected node, which is not necessarily the leader. */
+  status(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#status("status", options);
+  }
+
+  /** Waits until the cluster has a leader that answers, and returns the status of that leader. */
+  waitForLeader(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#status("leader", options);
+  }
+
+  /**
+   * Adds and removes members. Resolves when the new members are in force: the data of removed members may then be deleted. To
+   * give a member a new disk, name it in both lists.
+   *
+   * A change that has begun goes on if this call ends early, for example with `RAFT_TIMEOUT` and the outcome `"unknown"`. To
+   * wait for its end, repeat the call: a change in progress is not started twice, but a cancelled one is started again.
+   *
+   * Also rejects with:
+   *
+   * - `RAFT_INVALID_OPTION`: the change is invalid.
+   * - `RAFT_CHANGE_PENDING`: another change is in progress.
+   * - `RAFT_CHANGE_UNSAFE`: no voter would be left, or new members do not respond or have old data.
+   * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`, `RAFT_WRONG_STATE_MACHINE`: another member answers at the address of a new one.
+   * - `RAFT_REPLACED`: the change was cancelled.
+   */
+  changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {
+    const request = { type: "change", change, repeated: false } as const;
+    return this.#changeMembers(request, options, { ...request, repeated: true });
+  }
+
+  /**
+   * Cancels the change of the members that is in progress. Resolves when the former members are in force again. Rejects like
+   * `changeMembers`, and with `RAFT_INVALID_OPTION` if there is no such change.
+   */
+  cancelMemberChange(options?: CallOptions): Promise<MembersChanged> {
+    return this.#changeMembers({ type: "cancel" }, options);
+  }
+
+  /**
+   * Transfers the leadership to the voter `target`, or to the most up-to-date one. Resolves when another member leads. Rejects
+   * with `RAFT_INVALID_OPTION` if `target` is not a voter, and with `RAFT_TRANSFER_FAILED` if it does not take over in time.
+   */
+  async transferLeadership(target?: string, options: CallOptions = {}): Promise<void> {
+    if (target !== undefined) {
+      throwIfInvalid(identifier("target", target));
+      await this.#changeMembers({ type: "transfer", target, from: "" }, options);
+      return;
+    }
+    const { clock, timeoutMs: defaultMs } = this.#calls.settings;
+    const startedAt = clock.now();
+    const { id: from } = await this.waitForLeader(options);
+    const remainingMs = (options.timeoutMs ?? defaultMs) + startedAt - clock.now();
+    const timeoutMs = Math.max(1, remainingMs);
+    await this.#changeMembers({ type: "transfer", target, from }, { ...options, timeoutMs });
+  }
+
+  /**
+   * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile. It needs the role
+   * of an operator, and a state machine with the method `records`. A large state takes minutes, so `timeoutMs` is an hour by default, once a
+   * leader has answered. Rejects with `RAFT_INVALID_COMMAND` if the leader has version 0.2.0.
+   */
+  async verify(options: CallOptions = {}): Promise<Verification> {
+    await this.waitForLeader(options);
+    const { timeoutMs = VERIFY_TIMEOUT_MS, signal } = options;
+    const query = encodeMemberRequest({ type: "verify" });
+    try {
+      return await this.#calls.run(
+        { type: "members", query, repetition: query },
+        acceptVerification,
+        { timeoutMs, signal },
+      );
+    } catch (cause) {
+      if (isRaftError(cause, "RAFT_TIMEOUT"))
+        throw rejection(cause.code, `the check has not ended within ${timeoutMs} ms`);
+      if (!isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
+      throw rejection(
+        cause.code,
+        "the leader is too old to compare states: upgrade it, or let a newer member lead",
+      );
+    }
+  }
+
+  /** Closes all connections. Unfinished calls reject with `RAFT_STOPPED`. Can be called more than once. */
+  async close(): Promise<void> {
+    await this.#calls.close();
+  }
+
+  /** Calls `close`, for `await using`. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** `repetition`: the request of an attempt after one that may have taken effect. */
+  #changeMembers(
+    request: MemberRequest,
+    options: CallOptions | undefined,
+    repetition: MemberRequest = request,
+  ): Promise<MembersChanged> {
+    return orReject(() => {
+      const query = encodeMemberRequest(request);
+      const again = encodeMemberRequest(repetition);
+      return this.#calls.run({ type: "members", query, repetition: again }, acceptMembers, options);
+    });
+  }
+
+  #status(type: "status" | "leader", options: CallOptions | undefined): Promise<RemoteStatus> {
+    return orReject(() => this.#calls.run({ type }, (_, value) => statusFrom(value), options));
+  }
+}
+
+function acceptResult<Result>(
+  index: LogIndex,
+  value: unknown,
+): Applied<Result> | Promise<Applied<Result>> {
+  const decoded = decodeResult(value);
+  if ("value" in decoded) return { index, result: decoded.value as Result };
+  const text = `the command was applied at index ${index}, but its result cannot be sent: ${decoded.problem}`;
+  return Promise.reject(new RaftError("RAFT_APPLY_FAILED", text, { outcome: "unknown" }));
+}
+
+function acceptAnswer<Answer>(
+  index: LogIndex,
+  value: unknown,
+): Answered<Answer> | Promise<Answered<Answer>> {
+  const decoded = decodeResult(value);
+  if ("value" in decoded) return { index, answer: decoded.value as Answer };
+  const text = `the answer to the query cannot be sent: ${decoded.problem}`;
+  return Promise.reject(rejection("RAFT_QUERY_FAILED", text));
+}
+
+function acceptMembers(index: LogIndex, value: unknown): MembersChanged {
+  return { index, members: membersFrom(value) };
+}
+
+function acceptVerification(_: LogIndex, value: unknown): Verification {
+  return unpackChecked(verificationRule, "result of a check", value);
+}

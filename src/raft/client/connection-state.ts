@@ -1,0 +1,78 @@
+/** All that the dispatcher knows about one connection. Each attempt to connect gets a new object, so nothing must be reset. */
+
+import { encode } from "../codec/msgpack.ts";
+import type { RaftError } from "../errors.ts";
+import type { RequestBody } from "../protocol/requests.ts";
+import { MAX_ITEMS_PER_FRAME } from "../protocol/responses.ts";
+import type { ClientConnection, OutgoingRequest } from "./connection.ts";
+import type { TimelineCheck } from "./known-cluster.ts";
+import type { RequestOwner } from "./operation.ts";
+
+/**
+ * A command without an effect, because log entry 1 never opens a session. Its answer shows whether a node only lags. Unlike a read, it is
+ * refused at once by a node that does not lead.
+ */
+const PROBE: RequestBody = {
+  type: "propose",
+  command: { type: "close", sessionKey: 0n, sessionId: 1 },
+};
+
+export class ConnectionState {
+  readonly connection: ClientConnection<RequestOwner>;
+  readonly check: TimelineCheck;
+  /** The reason why the node must not receive commands and queries. */
+  mismatch: RaftError | undefined;
+  /** The error of a response that makes the client move to another node. It moves at the end of the current frame. */
+  moveReason: RaftError | undefined;
+  /** The ids of requests that still wait on the node, although their calls have ended. */
+  readonly abandoned: number[] = [];
+  /** The requests of which only one is in flight at a time. */
+  readonly #unanswered = new Set<"ping" | "check">();
+  #isBusy = false;
+
+  constructor(connection: ClientConnection<RequestOwner>, check: TimelineCheck) {
+    this.connection = connection;
+    this.check = check;
+  }
+
+  /** Sends a ping, unless one is in flight. */
+  ping(body: RequestBody): void {
+    if (this.#begin("ping")) this.connection.send([{ owner: "ping", body }]);
+  }
+
+  /** Returns the request for the check of the timeline, unless it is in flight. */
+  probe(): OutgoingRequest<RequestOwner> | undefined {
+    return this.#begin("check") ? { owner: "check", body: PROBE } : undefined;
+  }
+
+  onAnswer(owner: "ping" | "check"): void {
+    this.#unanswered.delete(owner);
+  }
+
+  /** Returns the requests that end the abandoned ones. */
+  takeCancellations(): OutgoingRequest<RequestOwner>[] {
+    const requests: OutgoingRequest<RequestOwner>[] = [];
+    while (this.abandoned.length > 0) {
+      const query = encode(this.abandoned.splice(0, MAX_ITEMS_PER_FRAME));
+      requests.push({ owner: "cancel", body: { type: "cancel", query } });
+    }
+    return requests;
+  }
+
+  onBusy(): void {
+    this.#isBusy = true;
+  }
+
+  /** Returns whether a response has reported a busy node since the last call. */
+  takeBusy(): boolean {
+    const wasBusy = this.#isBusy;
+    this.#isBusy = false;
+    return wasBusy;
+  }
+
+  #begin(owner: "ping" | "check"): boolean {
+    if (this.#unanswered.has(owner)) return false;
+    this.#unanswered.add(owner);
+    return true;
+  }
+}

@@ -1,0 +1,659 @@
+/**
+ * Sends calls to the leader. It combines the calls of one turn into one frame, follows redirects, opens the session
+ * that writes need, retries with growing waits, and ends calls at their deadline.
+ *
+ * Every unsettled call is either in a queue, has an attempt in flight, or waits on the node for a change. There is at most one
+ * connection. When it ends, its calls return to the front of their queues. So waiting moves with the client.
+ */
+
+import { RaftError, rejection, type LeaderHint, type RaftErrorCode } from "../errors.ts";
+import type { LogIndex } from "../core/types.ts";
+import { DeadlineTimer } from "../interfaces/clock.ts";
+import type { Clock, Timer } from "../interfaces/clock.ts";
+import { ClientConnection } from "./connection.ts";
+import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
+import { ConnectionState } from "./connection-state.ts";
+import { Endpoints } from "./endpoints.ts";
+import { TimelineCheck, wrongStateMachine } from "./known-cluster.ts";
+import type { KnownCluster } from "./known-cluster.ts";
+import { reachesLeader } from "./member-connection.ts";
+import { statusFrom } from "../protocol/status.ts";
+import type { CallOptions, ClientSettings } from "./options.ts";
+import { LinkedQueue } from "../util/linked-queue.ts";
+import {
+  adviceOn,
+  callsOf,
+  isForAnyNode,
+  isForStateMachine,
+  isUnsettled,
+  isUrgent,
+  laneOf,
+  Operation,
+  ReadRequest,
+  retryDelay,
+} from "./operation.ts";
+import type {
+  LaneName,
+  OperationRequest,
+  RequestOwner,
+  SharedCommand,
+  WriteRequest,
+} from "./operation.ts";
+import { Pack } from "./pack.ts";
+import { MAX_WAITING } from "../protocol/responses.ts";
+import type {
+  ClientResponse,
+  ClusterInfo,
+  DoneResponse,
+  TimelineInfo,
+} from "../protocol/responses.ts";
+import { bodyBytes } from "../protocol/requests.ts";
+import type { RequestBody } from "../protocol/requests.ts";
+import { SessionManager } from "./session.ts";
+import { sessionResultFrom } from "../protocol/sessions.ts";
+import type { RefusalReason } from "../protocol/sessions.ts";
+
+/**
+ * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they
+ * must fit into the send queue of the link.
+ */
+const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
+
+/** Maximum number of polls in flight, and of commands of waiters, in addition to `maxInFlight` other requests. */
+const MAX_OTHERS_IN_FLIGHT = 256;
+
+/** Number of moves without a pause. After a leader has died, a client may meet it again, and members that still name it. */
+const QUICK_MOVES = 5;
+
+const STATUS: RequestBody = { type: "status" };
+const PING: RequestBody = { type: "ping" };
+
+/** The calls of one kind. */
+class Lane {
+  readonly maxPending: number;
+  readonly maxInFlight: number;
+  readonly queue = new LinkedQueue<Operation>();
+  /** Number of unsettled calls. */
+  pending = 0;
+  /** Number of requests of which the node has neither answered nor said that they wait. */
+  inFlight = 0;
+  /** While this timer is running, the lane sends nothing. */
+  pause: Timer | undefined = undefined;
+
+  constructor(maxPending: number, maxInFlight: number) {
+    this.maxPending = maxPending;
+    this.maxInFlight = maxInFlight;
+  }
+}
+
+export class Dispatcher implements ConnectionEvents<RequestOwner> {
+  readonly #settings: ClientSettings;
+  readonly #cluster: KnownCluster;
+  readonly #clock: Clock;
+  readonly #endpoints: Endpoints;
+  /** Aborts an attempt to connect when the client is closed. */
+  readonly #closing = new AbortController();
+  #closed = false;
+  readonly #lanes: Readonly<Record<LaneName, Lane>>;
+  readonly #allLanes: readonly Lane[];
+  /** Number of pauses of the polls since a node has last answered a ping. */
+  #pollWaits = 0;
+  /** The last attempt to connect. */
+  #current: ConnectionState;
+  #dialing: Promise<void> | undefined;
+  /** While this timer is running, the client neither sends requests nor connects. */
+  #pause: Timer | undefined;
+  readonly #deadlineTimer: DeadlineTimer;
+  #isSendingScheduled = false;
+  readonly #sessions: SessionManager;
+  /** Numbers of moves to another node and of waits since the last success. */
+  #moves = 0;
+  #waits = 0;
+  #lastError: RaftError | undefined;
+  /** The last answer of a member without a cluster since the last progress. It says which members are missing. */
+  #notAdmitted: RaftError | undefined;
+  /** False after a member has refused a pack as too large. */
+  #mayPack = true;
+
+  constructor(settings: ClientSettings, cluster: KnownCluster) {
+    const { endpoints, random, clock } = settings;
+    this.#cluster = cluster;
+    this.#lanes = {
+      calls: new Lane(settings.maxPending, settings.maxInFlight),
+      polls: new Lane(MAX_WAITING, MAX_OTHERS_IN_FLIGHT),
+      waiters: new Lane(MAX_WAITING, Math.min(settings.maxInFlight, MAX_OTHERS_IN_FLIGHT)),
+    };
+    this.#allLanes = Object.values(this.#lanes);
+    this.#settings = settings;
+    this.#clock = clock;
+    this.#endpoints = new Endpoints(endpoints, random, clock, cluster);
+    // After a pause of this process, timers run before the client reads what has arrived meanwhile. So the check comes later.
+    this.#deadlineTimer = new DeadlineTimer(clock, () => clock.defer(() => this.#rejectOverdue()));
+    this.#sessions = new SessionManager(random);
+    this.#current = this.#newState();
+  }
+
+  /**
+   * Makes a call and resolves with what `accept` returns for the answer. If `accept` throws, the answer is invalid: the
+   * client closes the connection and repeats the call at another node. Always settles within its time limit.
+   */
+  run<Value>(
+    request: OperationRequest,
+    accept: (index: LogIndex, value: unknown) => Value | Promise<Value>,
+    { timeoutMs = this.#settings.timeoutMs, signal }: CallOptions,
+  ): Promise<Value> {
+    const refusal = this.#refusal(request, signal);
+    if (refusal !== undefined) return Promise.reject(refusal);
+    return new Promise((resolve, reject) => {
+      const now = this.#clock.now();
+      const operation = new Operation(request, now, timeoutMs, accept, resolve, reject);
+      if (signal !== undefined)
+        operation.watch(signal, () =>
+          this.#fail(operation, "RAFT_ABORTED", "the call was aborted", signal.reason),
+        );
+      this.#lanes[operation.lane].pending += 1;
+      this.#enqueue(operation);
+      this.#deadlineTimer.setFor(operation.deadline);
+      this.#scheduleSending();
+    });
+  }
+
+  /** Rejects all unsettled calls and closes the session, the connection and the link. Can be called more than once. */
+  async close(): Promise<void> {
+    if (!this.#closed) {
+      this.#closed = true;
+      this.#closing.abort();
+      const reason = rejection("RAFT_STOPPED", "the client was closed");
+      for (const operation of this.#unsettled()) this.#fail(operation, reason.code, reason.message);
+      this.#pause?.cancel();
+      this.#lanes.polls.pause?.cancel();
+      this.#deadlineTimer.cancel();
+      this.#closeSession();
+      this.#connection?.close(reason);
+    }
+    await this.#dialing;
+    await this.#settings.link.close();
+  }
+
+  onCluster(cluster: ClusterInfo): RaftError | undefined {
+    const { stateMachine } = this.#settings;
+    const mismatch = wrongStateMachine(this.#endpoints.current, cluster, stateMachine);
+    this.#current.mismatch = mismatch;
+    // A client without the option can still ask for the status, and change the members.
+    if (mismatch !== undefined && stateMachine !== undefined) return mismatch;
+    const refusal = this.#endpoints.onCluster(cluster);
+    if (refusal === undefined) this.#current.check.onCluster(cluster.clusterUid);
+    return refusal;
+  }
+
+  onTimeline(info: TimelineInfo): void {
+    this.#current.check.onTimeline(info);
+  }
+
+  onResponse(owner: RequestOwner, response: ClientResponse): void {
+    if (typeof owner !== "string" && !(owner instanceof Operation)) {
+      for (const call of owner.calls) this.onResponse(call, response);
+      return;
+    }
+    this.#freePlace(owner);
+    if (owner === "cancel") return;
+    if (owner === "ping" || owner === "check") this.#current.onAnswer(owner);
+    if (owner === "ping") return this.#onPong(response);
+    if (response.type === "failed") return this.#onFailed(owner, response.error);
+    this.#endpoints.onDone();
+    if (owner === "session") this.#onSession(response);
+    else if (owner === "check") this.#current.check.onCurrent();
+    else this.#onDone(owner, response);
+  }
+
+  onWaiting(owner: RequestOwner, id: number): void {
+    if (!(owner instanceof Operation)) return;
+    this.#freePlace(owner);
+    // This is no progress yet: a follower lets queries wait each time that it refuses a write.
+    owner.waits(id);
+    if (owner.settled) return void this.#current.abandoned.push(id);
+    const { request } = owner;
+    if (!(request instanceof ReadRequest)) return;
+    this.#lanes[owner.lane].pending -= 1;
+    owner.lane = "polls";
+    this.#lanes.polls.pending += 1;
+    this.#onRead(owner, request);
+  }
+
+  /**
+   * Asks the node whether it still works. Commands and reads need a node that follows a leader. For other calls, any answer will do,
+   * and the status also says what a change of the members waits for.
+   */
+  onSilence(): void {
+    const needsLeader = this.#sentCalls().some(
+      ({ request }) => isForStateMachine(request) && !isForAnyNode(request),
+    );
+    this.#current.ping(needsLeader ? PING : STATUS);
+  }
+
+  onFrameEnd(): void {
+    this.#endpoints.onAnswer();
+    const { connection, moveReason } = this.#current;
+    const isBusy = this.#current.takeBusy();
+    if (isBusy) this.#endpoints.onBusy();
+    if (moveReason !== undefined) connection.close(moveReason);
+    else if (isBusy) this.#wait();
+    this.#scheduleSending();
+  }
+
+  onLost(unanswered: readonly RequestOwner[], error: RaftError): void {
+    this.#sessions.onNotOpened();
+    const again = callsOf(unanswered).filter(isUnsettled);
+    for (const operation of again) operation.lost(error);
+    for (const owner of callsOf(unanswered)) this.#freePlace(owner);
+    for (const lane of this.#allLanes)
+      lane.queue.addFirst(again.filter((operation) => this.#lanes[operation.lane] === lane));
+    this.#onLost(error);
+  }
+
+  #refusal(request: OperationRequest, signal: AbortSignal | undefined): RaftError | undefined {
+    if (this.#closed) return rejection("RAFT_STOPPED", "the client is closed");
+    if (signal?.aborted === true)
+      return rejection("RAFT_ABORTED", "the call was aborted", { cause: signal.reason });
+    const { pending, maxPending } = this.#lanes[laneOf(request)];
+    if (pending < maxPending || isUrgent(request)) return undefined;
+    return rejection("RAFT_OVERLOADED", `the client already has ${pending} unfinished calls`);
+  }
+
+  #enqueue(operation: Operation): void {
+    const { queue } = this.#lanes[operation.lane];
+    if (isUrgent(operation.request)) queue.addFirst([operation]);
+    else queue.add(operation);
+  }
+
+  #freePlace(owner: RequestOwner): void {
+    if (!(owner instanceof Operation) || !owner.hasPlace) return;
+    owner.hasPlace = false;
+    this.#lanes[owner.lane].inFlight -= 1;
+  }
+
+  #onPong(response: ClientResponse): void {
+    if (response.type === "failed") {
+      // A node that is too busy for a ping still works.
+      if (response.error.code !== "RAFT_OVERLOADED") return this.#onFailed("ping", response.error);
+      return this.#connection?.onAlive();
+    }
+    const operations = this.#sentCalls();
+    // A request whose caller has given up must not keep the connection open if it is never answered.
+    if (operations.length > 0) this.#connection?.onAlive();
+    this.#progressed();
+    this.#pollWaits = 0;
+    if (response.value === null) return;
+    const { waitingFor } = statusFrom(response.value);
+    for (const operation of operations)
+      if (operation.waitingFor !== undefined)
+        operation.waitingFor = waitingFor ?? operation.waitingFor;
+  }
+
+  /** Checks the timeline after the node has run the query. Returns whether the read goes on. */
+  #onRead(operation: Operation, request: ReadRequest): boolean {
+    if (!request.mayBeStale) this.#current.check.onCurrent();
+    return this.#allowsRead(operation, request);
+  }
+
+  #onDone(operation: Operation, { index, value }: DoneResponse): void {
+    if (operation.settled) return;
+    switch (operation.request.type) {
+      case "write":
+        this.#onWritten(operation, value);
+        return;
+      case "leader": {
+        const { role, id, leaderHint: leader } = statusFrom(value);
+        if (role === "leader") return this.#succeed(operation, index, value);
+        const refusal = rejection("RAFT_NOT_LEADER", `${id} does not lead`, { leader });
+        return this.#onFailed(operation, refusal);
+      }
+      case "read":
+      case "lease-read":
+      case "local-read":
+        if (this.#onRead(operation, operation.request)) this.#succeed(operation, index, value);
+        return;
+      case "members":
+      case "status":
+        this.#succeed(operation, index, value);
+        return;
+    }
+  }
+
+  #onWritten(operation: Operation, value: unknown): void {
+    const outcome = sessionResultFrom(value);
+    if (outcome.type === "applied") this.#succeed(operation, outcome.index, outcome.result);
+    else if (outcome.type === "refused") this.#onRefused(operation, outcome.reason);
+    else throw new TypeError(`unexpected answer to a write: ${outcome.type}`);
+  }
+
+  /** Handles a refusal by the state machine, which has found this copy of the command in the log. */
+  #onRefused(operation: Operation, reason: RefusalReason): void {
+    const expired = new RaftError("RAFT_SESSION_EXPIRED", `the members refused a write: ${reason}`);
+    switch (reason) {
+      case "session-expired":
+        operation.refused(expired);
+        this.#sessions.onExpired(operation);
+        this.#enqueue(operation);
+        return;
+      case "result-forgotten":
+        // An earlier copy was executed, but the members no longer have its result.
+        operation.lost(expired);
+        this.#fail(operation, expired.code, expired.message);
+        return;
+      case "sequence-forgotten":
+        // The client is still waiting for this command, so a correct member cannot have forgotten it.
+        throw expired;
+      case "window-full": {
+        const problem = "the session has too many writes after one that is unanswered";
+        return this.#onFailed(operation, rejection("RAFT_OVERLOADED", problem));
+      }
+      case "invalid-command": {
+        const problem = "the members cannot decode the command";
+        return this.#onFailed(operation, rejection("RAFT_INVALID_COMMAND", problem));
+      }
+    }
+  }
+
+  #onFailed(owner: Exclude<RequestOwner, SharedCommand>, error: RaftError): void {
+    // The response to a cancellation.
+    if (owner instanceof Operation && owner.settled && owner.waitingId !== undefined) return;
+    if (error.code === "RAFT_NOT_ADMITTED") this.#notAdmitted = error;
+    const advice = adviceOn(error.code, typeof owner === "string" ? undefined : owner.request);
+    if (owner === "session") {
+      this.#sessions.onNotOpened();
+    } else if (isUnsettled(owner)) {
+      if (error.outcome === "rejected") owner.refused(error);
+      else owner.lost(error);
+      if (error.code === "RAFT_TOO_LARGE" && owner.pack !== undefined && !owner.maybeApplied) {
+        this.#mayPack = false;
+        owner.unpack();
+      } else if (advice === "give up") return this.#fail(owner, error.code, error.message, error);
+      this.#enqueue(owner);
+      if (advice === "wait" && owner.lane === "polls") return this.#pausePolls();
+    }
+    if (advice !== "move on") this.#current.onBusy();
+    else if (this.#current.moveReason?.leader === undefined) this.#current.moveReason = error;
+  }
+
+  #onSession({ value }: DoneResponse): void {
+    const outcome = sessionResultFrom(value);
+    if (outcome.type !== "opened")
+      throw new TypeError(`unexpected answer to the opening of a session: ${outcome.type}`);
+    this.#sessions.onOpened(outcome.sessionId);
+    this.#progressed();
+  }
+
+  #succeed(operation: Operation, index: LogIndex, value: unknown): void {
+    operation.succeed(index, value);
+    this.#lanes[operation.lane].pending -= 1;
+    this.#progressed();
+  }
+
+  #fail(operation: Operation, code: RaftErrorCode, message: string, cause?: unknown): void {
+    if (operation.settled) return;
+    // An earlier error does not explain why a change of the members still goes on.
+    const earlier = operation.waitingFor === undefined ? this.#lastError : undefined;
+    operation.fail(code, message, cause ?? operation.lastError ?? earlier);
+    this.#lanes[operation.lane].pending -= 1;
+    this.#lanes[operation.lane].queue.delete(operation);
+    if (operation.waitingId !== undefined) this.#current.abandoned.push(operation.waitingId);
+    // Other writes may have waited for this one, if it was the oldest of its session.
+    this.#scheduleSending();
+  }
+
+  #progressed(): void {
+    this.#moves = 0;
+    this.#lastError = undefined;
+    this.#notAdmitted = undefined;
+    this.#waits = 0;
+  }
+
+  get #hasRequests(): boolean {
+    const { calls, polls, waiters } = this.#lanes;
+    const mustCancel = this.#current.abandoned.length > 0 && this.#connection !== undefined;
+    return mustCancel || calls.queue.size + polls.queue.size + waiters.queue.size > 0;
+  }
+
+  get #connection(): ClientConnection<RequestOwner> | undefined {
+    return this.#current.connection.isOpen ? this.#current.connection : undefined;
+  }
+
+  #scheduleSending(): void {
+    if (this.#isSendingScheduled || !this.#hasRequests || this.#closed) return;
+    this.#isSendingScheduled = true;
+    this.#clock.defer(() => {
+      this.#isSendingScheduled = false;
+      this.#sendQueued();
+    });
+  }
+
+  /** Sends all queued requests that the limits allow. Connects first if necessary. */
+  #sendQueued(): void {
+    if (this.#closed || this.#pause !== undefined || !this.#hasRequests) return;
+    const connection = this.#connection;
+    if (connection === undefined) {
+      this.#dialing ??= this.#dial();
+      return;
+    }
+    const outgoing = this.#current.takeCancellations();
+    let bytes = connection.bytesInFlight;
+    for (const lane of this.#allLanes)
+      if (lane.pause === undefined) bytes = this.#take(lane, outgoing, bytes);
+    if (outgoing.length > 0) connection.send(outgoing);
+  }
+
+  /** Moves requests from the queue of a lane to `outgoing`, as far as there is room. Returns the new number of bytes in flight. */
+  #take(lane: Lane, outgoing: OutgoingRequest<RequestOwner>[], bytesInFlight: number): number {
+    const { queue } = lane;
+    const { mismatch } = this.#current;
+    let bytes = bytesInFlight;
+    let next = queue.first;
+    while (next !== undefined && lane.inFlight < lane.maxInFlight && bytes < MAX_BYTES_IN_FLIGHT) {
+      const operation = next;
+      next = operation.behind;
+      if (mismatch !== undefined && isForStateMachine(operation.request)) {
+        this.#fail(operation, mismatch.code, mismatch.message);
+        continue;
+      }
+      const body = this.#bodyFor(operation);
+      if (body === undefined) {
+        const first = operation.settled ? undefined : this.#requestBeforeWrites();
+        if (first !== undefined) outgoing.push(first);
+        continue;
+      }
+      for (const call of operation.pack?.calls ?? [operation]) {
+        if (call === next) next = call.behind;
+        queue.delete(call);
+        if (!call.settled) call.sent();
+      }
+      operation.hasPlace = true;
+      lane.inFlight += 1;
+      outgoing.push({ owner: operation.pack ?? operation, body });
+      bytes += bodyBytes(body);
+    }
+    return bytes;
+  }
+
+  /** Returns the request for whose answer writes wait, unless it is in flight already. */
+  #requestBeforeWrites(): OutgoingRequest<RequestOwner> | undefined {
+    if (this.#current.check.isOpen) return this.#current.probe();
+    const sessionKey = this.#sessions.open();
+    if (sessionKey === undefined) return undefined;
+    return { owner: "session", body: { type: "propose", command: { type: "open", sessionKey } } };
+  }
+
+  /**
+   * Returns the request for an operation. Returns `undefined` if it has just failed, or if a write must wait for the check of
+   * the timeline, for a session or for room in it.
+   */
+  #bodyFor(operation: Operation): RequestBody | undefined {
+    const { request } = operation;
+    switch (request.type) {
+      case "read":
+      case "lease-read":
+      case "local-read":
+        if (!this.#allowsRead(operation, request)) return undefined;
+        // A local poll, or a lease read with a wrong clock, can be out of date. It must not look like a rollback.
+        if (this.#current.check.isOpen && !request.mayBeStale)
+          return { type: "read", query: request.query };
+        return request;
+      case "members":
+        return operation.maybeApplied ? { ...request, query: request.repetition } : request;
+      case "status":
+      case "leader":
+        return STATUS;
+      case "write": {
+        const { rollback, timeline } = this.#cluster;
+        if (rollback !== undefined) this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
+        else if (!request.isFor(timeline))
+          this.#fail(operation, "RAFT_LOST", "the cluster was replaced or rolled back");
+        else if (!this.#current.check.isOpen) return this.#bodyOfWrite(operation, request);
+        return undefined;
+      }
+    }
+  }
+
+  /** Rejects a read that makes no sense in the current timeline. Polls go on after a rollback, so that watches and caches can reload. */
+  #allowsRead(operation: Operation, request: ReadRequest): boolean {
+    const { rollback, timeline } = this.#cluster;
+    if (rollback !== undefined && !request.isPoll)
+      this.#fail(operation, "RAFT_ROLLED_BACK", rollback);
+    else if ((request.timeline ?? timeline) !== timeline)
+      this.#fail(operation, "RAFT_LOST", "the cluster was replaced or rolled back");
+    return !operation.settled;
+  }
+
+  #bodyOfWrite(operation: Operation, request: WriteRequest): RequestBody | undefined {
+    const isNew = operation.session === undefined;
+    const session = this.#sessions.sessionFor(operation);
+    if (session === "wait") return undefined;
+    if (session === "lost") {
+      const text = "the session expired while a write was unanswered";
+      this.#fail(operation, "RAFT_SESSION_EXPIRED", text);
+      return undefined;
+    }
+    if (isNew && this.#mayPack) Pack.form(operation, request);
+    const payload = operation.pack?.commandAfter(operation) ?? request.command;
+    const { key: sessionKey, id: sessionId, lowestOutstanding } = session;
+    const place = { sessionKey, sessionId, sequence: operation.sequence, lowestOutstanding };
+    return { type: "propose", command: { type: "command", ...place, payload } };
+  }
+
+  #newState(): ConnectionState {
+    const answerMs = this.#endpoints.answerMs(this.#settings.attemptTimeoutMs);
+    const connection = new ClientConnection<RequestOwner>(this, this.#clock, answerMs);
+    return new ConnectionState(connection, new TimelineCheck(this.#cluster));
+  }
+
+  async #dial(): Promise<void> {
+    const { link, attemptTimeoutMs } = this.#settings;
+    const { connection } = (this.#current = this.#newState());
+    const route = this.#endpoints.onAttempt(attemptTimeoutMs, this.#moves);
+    try {
+      await connection.open(link, route, this.#closing.signal);
+      if (route.leader !== undefined) void this.#leaveRelay(connection, route.leader);
+    } catch (error) {
+      this.#onLost(error as RaftError);
+    } finally {
+      this.#dialing = undefined;
+    }
+    this.#scheduleSending();
+  }
+
+  /** Moves to the leader as soon as the client can reach it. */
+  async #leaveRelay(relay: ClientConnection<RequestOwner>, leader: LeaderHint): Promise<void> {
+    const { uid } = this.#cluster;
+    if (!(await reachesLeader(leader.address, uid, this.#settings, relay.signal))) return;
+    this.#endpoints.onReached(leader.address);
+    relay.close(rejection("RAFT_NOT_LEADER", `the client can now reach ${leader.id}`, { leader }));
+  }
+
+  /** Rejects the calls that every endpoint has refused, and moves to another node for the others. */
+  #onLost(error: RaftError): void {
+    this.#endpoints.onLost(error);
+    for (const operation of this.#unsettled()) {
+      const refusal = this.#endpoints.refusalSince(operation.startedAt);
+      if (refusal !== undefined) this.#fail(operation, refusal.code, refusal.message, refusal);
+    }
+    this.#moveOn(error);
+  }
+
+  /** Moves to another node. The first moves are immediate. Before each further one, the client waits longer. */
+  #moveOn(error: RaftError): void {
+    if (this.#closed) return;
+    this.#lastError = error;
+    const needsLeader = this.#unsettled().some(({ request }) => !isForAnyNode(request));
+    this.#endpoints.moveTo(error, needsLeader);
+    const isFull = error.code === "RAFT_OVERLOADED";
+    if (this.#moves >= (isFull ? 1 : QUICK_MOVES)) this.#wait(isFull);
+    this.#moves += 1;
+    this.#scheduleSending();
+  }
+
+  /** Each repetition costs the node a query. The pauses grow long, because a node that is full of waiting queries stays so. */
+  #pausePolls(): void {
+    const { polls } = this.#lanes;
+    polls.pause ??= this.#clock.setTimer(
+      retryDelay(this.#pollWaits++, this.#settings, true),
+      () => {
+        polls.pause = undefined;
+        this.#sendQueued();
+      },
+    );
+  }
+
+  #wait(isFull = false): void {
+    this.#pause?.cancel();
+    this.#pause = this.#clock.setTimer(retryDelay(this.#waits, this.#settings, isFull), () => {
+      this.#pause = undefined;
+      this.#sendQueued();
+    });
+    this.#waits += 1;
+  }
+
+  /**
+   * Rejects the calls whose deadline has passed. All calls share one timer. Most of them have settled when it fires; it
+   * is then set to the earliest remaining deadline.
+   */
+  #rejectOverdue(): void {
+    const now = this.#clock.now();
+    for (const operation of this.#unsettled()) {
+      if (operation.deadline > now) this.#deadlineTimer.setFor(operation.deadline);
+      else this.#timeOut(operation);
+    }
+  }
+
+  #timeOut(operation: Operation): void {
+    const { request, startedAt, timeoutMs, isQueued, waitingFor } = operation;
+    if (waitingFor !== undefined) {
+      const text = `the change goes on, but has not ended within ${timeoutMs} ms: ${waitingFor}`;
+      return this.#fail(operation, "RAFT_TIMEOUT", text);
+    }
+    if (operation.waitingId !== undefined)
+      return this.#fail(operation, "RAFT_TIMEOUT", `the query has waited for ${timeoutMs} ms`);
+    const who = isForAnyNode(request) ? "any node" : "a leader";
+    const why = this.#notAdmitted === undefined ? "" : ` (${this.#notAdmitted.message})`;
+    const text = `no answer from ${who} within ${timeoutMs} ms${why}`;
+    // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.
+    const problems = isQueued ? this.#endpoints.problemsSince(startedAt) : "";
+    const cause = isQueued ? this.#endpoints.lastFailureSince(startedAt) : undefined;
+    this.#fail(operation, "RAFT_TIMEOUT", problems === "" ? text : `${text}: ${problems}`, cause);
+  }
+
+  #unsettled(): Operation[] {
+    return [...this.#sentCalls(), ...this.#allLanes.flatMap(({ queue }) => [...queue])];
+  }
+
+  #sentCalls(): Operation[] {
+    return callsOf(this.#connection?.unanswered).filter(isUnsettled);
+  }
+
+  /** Closes the session, so that the members need not keep it until it expires. */
+  #closeSession(): void {
+    const session = this.#sessions.current;
+    if (session === undefined) return;
+    const command = { type: "close", sessionKey: session.key, sessionId: session.id } as const;
+    this.#connection?.send([{ owner: "session", body: { type: "propose", command } }]);
+  }
+}

@@ -1,0 +1,20 @@
+/** Exports of `quorate/client`: clients for any state machine. */
+
+export { RaftClient } from "./client.ts";
+export { MemberClient } from "./member-client.ts";
+export { TcpClientLink } from "../transport/tcp-client.ts";
+export type { TcpClientLinkOptions } from "../transport/tcp-client.ts";
+export type { MemberClientOptions } from "./member-client.ts";
+export type { CapturedState } from "../interfaces/state-machine.ts";
+export type { CallOptions, ClientOptions, ReadOptions } from "./options.ts";
+export type { RemoteStatus, Traffic } from "../protocol/status.ts";
+export type * from "../interfaces/members.ts";
+export type {
+  Difference,
+  MemberVerdict,
+  Repaired,
+  Verification,
+} from "../interfaces/verification.ts";
+
+export { withClients } from "../server/with-clients.ts";
+export type { MachineWithClients, WithClientsOptions } from "../server/with-clients.ts";

@@ -1,0 +1,178 @@
+/** The options of clients and of their calls, with their defaults and checks. */
+
+import { addressFrom } from "../util/address.ts";
+import { clockMethods, systemClock } from "../interfaces/clock.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { systemRandom } from "../util/random.ts";
+import {
+  anyFunction,
+  checkOptions,
+  hasMethods,
+  identifier,
+  integer,
+  listOf,
+  milliseconds,
+  must,
+  oneOf,
+  withDefaults,
+} from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import type { ClientLink } from "../interfaces/transport.ts";
+import { TcpClientLink } from "../transport/tcp-client.ts";
+
+/** Options for `RaftClient.connect`, and for `connect` of the store. */
+export interface ClientOptions {
+  /**
+   * Addresses of members as `host:port`, without duplicates. One is enough, but with several addresses the client also
+   * finds the cluster while some of these members are down.
+   */
+  readonly endpoints: readonly string[];
+  /**
+   * The name of the state machine that the commands and queries are meant for. The client refuses members that run another one,
+   * with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
+   * and all other calls work with any cluster.
+   */
+  readonly stateMachine?: string | undefined;
+  /**
+   * Connects to the members. The client closes it when it is closed itself, so do not share it between clients. Default: a new
+   * `TcpClientLink`.
+   */
+  readonly link?: ClientLink | undefined;
+  /** Default: the system clock. */
+  readonly clock?: Clock | undefined;
+  /**
+   * Returns a random number from 0 (inclusive) to 1 (exclusive). It selects the first endpoint, spreads retries over
+   * time, and creates the keys that distinguish sessions. So no two clients may use the same sequence of numbers.
+   * Default: random numbers of the system.
+   */
+  readonly random?: (() => number) | undefined;
+  /** Maximum duration of a call in milliseconds, with all its attempts. Can be set for each call. Default 10,000. */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Time in milliseconds without progress after which the client tries another node. Each step of opening a connection
+   * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
+   * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
+   * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. After a move
+   * to another node, each step of opening the connection has twice the time. From the second timeout in a row, each new connection gets
+   * twice as long for its answers as the last one, up to eight times this time. Default 1000, by when members with the default
+   * election timeout have replaced a silent leader.
+   */
+  readonly attemptTimeoutMs?: number | undefined;
+  /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no wait. Default 20. */
+  readonly retryBaseMs?: number | undefined;
+  /**
+   * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few
+   * such waits. While a member has no room for the client, waits grow ten times as long. Default 200.
+   */
+  readonly retryMaxMs?: number | undefined;
+  /**
+   * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, 32,768 queries can
+   * wait for a change, and as many calls for a lock.
+   */
+  readonly maxPending?: number | undefined;
+  /**
+   * Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while they hold 16 MiB. Default 256.
+   *
+   * @internal
+   */
+  readonly maxInFlight?: number | undefined;
+}
+
+/** Options for a single call of a client. */
+export interface CallOptions {
+  /** Aborts the call, which rejects with `RAFT_ABORTED`. A command that has already been sent can still take effect. */
+  readonly signal?: AbortSignal | undefined;
+  /** Maximum duration of this call in milliseconds, with all its attempts. Default: the client's `timeoutMs`. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options for a single read of a client. */
+export interface ReadOptions extends CallOptions {
+  /**
+   * `"linearizable"` (default): the result reflects every command that was answered before the call.
+   *
+   * `"lease"`: the same, but faster. This is only safe if the clocks of the nodes differ in speed by less than 10 %.
+   *
+   * `"local"`: the result reflects what the connected node has applied, which can be arbitrarily old. This also works
+   * without a leader. To read from a certain node, create a client with only that endpoint, and use it only for local
+   * reads and `status`: any other call connects the client to the leader, and it stays there.
+   */
+  readonly consistency?: "linearizable" | "lease" | "local" | undefined;
+}
+
+/** One address `host:port`, several addresses in a list or separated by commas, or all options. */
+export type ConnectOptions = string | readonly string[] | ClientOptions;
+
+/** All options with their defaults. */
+export type ClientSettings = {
+  readonly [Name in Exclude<keyof ClientOptions, "stateMachine">]-?: Exclude<
+    ClientOptions[Name],
+    undefined
+  >;
+} & Pick<ClientOptions, "stateMachine">;
+
+const rules: Rules<keyof ClientOptions> = {
+  endpoints: listOf(
+    "addresses",
+    // No server can be reached at port 0: a server that listens at port 0 gets another port from the system.
+    must(
+      "host:port with a port from 1 to 65535",
+      (value) => typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0,
+    ),
+  ),
+  // With an invalid link, every call would wait for its deadline and then report that no node answers.
+  link: hasMethods("connect", "close"),
+  clock: hasMethods(...clockMethods),
+  random: anyFunction,
+  timeoutMs: milliseconds,
+  attemptTimeoutMs: milliseconds,
+  retryBaseMs: milliseconds,
+  retryMaxMs: milliseconds,
+  maxPending: integer(1),
+  maxInFlight: integer(1),
+  stateMachine: identifier,
+};
+
+export const DEFAULT_ATTEMPT_TIMEOUT_MS = 1000;
+
+const defaults = {
+  clock: systemClock,
+  random: systemRandom,
+  timeoutMs: 10_000,
+  attemptTimeoutMs: DEFAULT_ATTEMPT_TIMEOUT_MS,
+  retryBaseMs: 20,
+  retryMaxMs: 200,
+  maxPending: 10_000,
+  maxInFlight: 256,
+};
+
+/**
+ * Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. `moreRules` are those of options
+ * that the caller reads itself. `fixedName` is the name of the state machine if the client is made for a certain one.
+ */
+export function clientSettingsOf(
+  given: ConnectOptions,
+  moreRules: Rules,
+  fixedName?: string,
+): ClientSettings {
+  const options = withEndpoints(typeof given === "string" ? given.split(/\s*,\s*/) : given);
+  const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
+  checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);
+  const { endpoints, link, stateMachine = fixedName } = options;
+  const settings = withDefaults(options, defaults);
+  return {
+    ...settings,
+    endpoints,
+    stateMachine,
+    link: link ?? new TcpClientLink({ clock: settings.clock }),
+  };
+}
+
+function withEndpoints(given: readonly string[] | ClientOptions): ClientOptions {
+  return isList(given) ? { endpoints: given } : given;
+}
+
+/** `Array.isArray` does not recognize readonly lists. */
+function isList(value: readonly string[] | object): value is readonly string[] {
+  return Array.isArray(value);
+}

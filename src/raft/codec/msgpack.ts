@@ -1,0 +1,87 @@
+/**
+ * Encodes and decodes MessagePack, and checks decoded values. The only place that configures msgpackr, so that it produces
+ * plain MessagePack, which any implementation can read.
+ */
+
+// The main entry point would load native code, which bundlers cannot carry. It only speeds up long texts.
+import { Packr } from "msgpackr/pack";
+import { RaftError } from "../errors.ts";
+import { isObject } from "../util/check-options.ts";
+
+/**
+ * `useRecords: false` avoids structures that only msgpackr can read. Without `copyBuffers`, decoded bytes are views of the
+ * input, so copy a small part that you keep. `int64AsType` returns integers as numbers. `structuredClone: false` rejects
+ * references between values, because a few hundred bytes of them could decode to billions of values.
+ */
+const OPTIONS = { useRecords: false, int64AsType: "number", structuredClone: false } as const;
+const packr = new Packr(OPTIONS);
+const copyingPackr = new Packr({ ...OPTIONS, copyBuffers: true });
+
+/** U+FEFF in UTF-8. */
+const MARK = Buffer.from("\uFEFF");
+
+/**
+ * The input of msgpackr if it contains U+FEFF. msgpackr reads long texts with a `TextDecoder`, which removes this character from their
+ * beginning. This class puts another one in front of such a text.
+ */
+class MarkedInput extends Uint8Array<ArrayBufferLike> {
+  static get [Symbol.species](): Uint8ArrayConstructor {
+    return Uint8Array;
+  }
+
+  /** msgpackr only calls this method for texts, because it gets bytes from `slice` if `copyBuffers` is true. */
+  override subarray(start: number, end: number): Uint8Array {
+    const text = super.subarray(start, end);
+    return MARK.every((byte, at) => byte === text[at]) ? Buffer.concat([MARK, text]) : text;
+  }
+}
+
+export function encode(value: unknown): Uint8Array {
+  return packr.pack(value);
+}
+
+/** Decodes one value, whose type the caller must check. Throws `RAFT_BAD_FRAME` if `bytes` are not one MessagePack value. */
+export function decode(bytes: Uint8Array): unknown {
+  const { buffer, byteOffset, length } = bytes;
+  const input = Buffer.isBuffer(bytes) ? bytes : Buffer.from(buffer, byteOffset, length);
+  try {
+    if (!input.includes(MARK)) return packr.unpack(bytes) as unknown;
+    return copyingPackr.unpack(new MarkedInput(buffer, byteOffset, length)) as unknown;
+  } catch (cause) {
+    throw new RaftError("RAFT_BAD_FRAME", "the bytes are not a MessagePack value", { cause });
+  }
+}
+
+/** Replaces the bytes in decoded data by copies, because a view would keep the whole frame in memory. */
+export function detached<Value>(value: Value): Value {
+  if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  if (isObject(value))
+    for (const name in value)
+      if (isObject(value[name])) Reflect.set(value, name, detached(value[name]));
+  return value;
+}
+
+/** Returns a decoded array. Throws `RAFT_BAD_FRAME` if the value is not an array. */
+export function arrayFrom(value: unknown): readonly unknown[] {
+  if (!Array.isArray(value)) throw malformed("value instead of an array");
+  return value;
+}
+
+/** Returns a decoded number. Throws `RAFT_BAD_FRAME` if the value is not a non-negative integer. */
+export function naturalFrom(value: unknown): number {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
+    throw malformed("value instead of a non-negative integer");
+  }
+  return value;
+}
+
+/** Returns a decoded text. Throws `RAFT_BAD_FRAME` if the value is not a string. */
+export function stringFrom(value: unknown): string {
+  if (typeof value !== "string") throw malformed("value instead of a string");
+  return value;
+}
+
+/** Creates the error for a decoded value of the wrong form. */
+export function malformed(what: string): RaftError {
+  return new RaftError("RAFT_BAD_FRAME", `malformed ${what}`);
+}

@@ -1,0 +1,440 @@
+/**
+ * Conformance suites for implementations of `StateMachine` and `DurableState`.
+ *
+ * ```ts
+ * const cases = stateMachineConformance({ create: () => new MyMachine(), commands, queries });
+ * for (const { name, run } of cases) test(name, run);
+ * ```
+ */
+
+import assert from "node:assert/strict";
+import { Wait } from "../interfaces/waiting.ts";
+import { isDeepStrictEqual } from "node:util";
+import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
+import { casesOf } from "./cases.ts";
+import type { ConformanceCase, Tests } from "./cases.ts";
+
+/** The state machine under test, with commands and queries for it. */
+export interface StateMachineFixture<Result, Query, Answer> {
+  /** Returns a new, empty machine. */
+  create(): StateMachine<Result, Query, Answer>;
+  /**
+   * Returns the payloads of a history of commands, the same ones for the same seed. There must be at least 20, with every
+   * kind of command and also invalid ones. The first command has log index 1. There are gaps between later indexes.
+   */
+  commands(seed: number): readonly Uint8Array[];
+  /** Returns queries. Their answers should depend on every part of the state. */
+  queries(seed: number): readonly Query[];
+}
+
+/** An empty place on a disk. */
+export interface StatePlace<Result, Query, Answer> {
+  /** Returns a new machine for this place. The case opens and closes it. */
+  create(): StateMachine<Result, Query, Answer>;
+  /** Removes the data. No machine is open. */
+  dispose(): Promise<void>;
+}
+
+/** The state machine under test. `create` of `StateMachineFixture` returns a machine for comparison, which can be in memory. */
+export interface DurableStateFixture<Result, Query, Answer> extends StateMachineFixture<
+  Result,
+  Query,
+  Answer
+> {
+  /** Returns a new, empty place. Each case calls this once per seed. */
+  createPlace(): Promise<StatePlace<Result, Query, Answer>>;
+}
+
+/** Returns the tests that every `StateMachine` must pass. Each of them tries `seeds` histories. Results and answers are compared deeply. */
+export function stateMachineConformance<Result, Query, Answer>(
+  fixture: StateMachineFixture<Result, Query, Answer>,
+  seeds: number = 10,
+): readonly ConformanceCase[] {
+  return casesOf("state machine", TESTS, async (test) => {
+    for (let seed = 0; seed < seeds; seed++) await test(new History(fixture, seed));
+  });
+}
+
+/**
+ * Returns the cases for a state machine that keeps its state on disk (`DurableState`). Each of them tries `seeds` histories.
+ * Also run `stateMachineConformance`, because the rules for all state machines hold, too.
+ */
+export function durableStateConformance<Result, Query, Answer>(
+  fixture: DurableStateFixture<Result, Query, Answer>,
+  seeds: number = 3,
+): readonly ConformanceCase[] {
+  return casesOf("durable state", DURABLE_TESTS, async (test) => {
+    for (let seed = 0; seed < seeds; seed++) {
+      const place = await fixture.createPlace();
+      const subject = new Subject(new History(fixture, seed), place);
+      try {
+        await test(subject);
+      } finally {
+        await subject.close();
+        await place.dispose();
+      }
+    }
+  });
+}
+
+const TESTS: Tests<History> = {
+  async "the same commands give the same results and state, whatever the size of the batches"(
+    history,
+  ) {
+    const expected = history.create();
+    const results = await applyEach(expected, history.commands);
+    waitOneMillisecond();
+    for (const size of [1, 2, 3, 7, history.commands.length]) {
+      const machine = history.create();
+      const batched: unknown[] = [];
+      for (let start = 0; start < history.commands.length; start += size) {
+        const batch = history.commands.slice(start, start + size);
+        const answers = await machine.apply(batch);
+        assert.equal(answers.length, batch.length, "apply must return one result for each command");
+        // Copies the results now: if a later command changes a result, it will differ from its copy.
+        batched.push(...structuredClone(answers));
+      }
+      history.assertSameResults(batched, results, `results of batches of ${size}`);
+      await history.assertSameState(machine, expected, `state after batches of ${size}`);
+    }
+  },
+
+  async "queries see the commands of their own machine, but not those of another one"(history) {
+    const empty = await history.answersOf(history.create());
+    const machine = history.create();
+    let isSeen = false;
+    for (const command of history.commands) {
+      await machine.apply([command]);
+      isSeen ||= !isDeepStrictEqual(await history.answersOf(machine), empty);
+    }
+    assert.ok(isSeen, "all answers are the same as those of an empty machine");
+    const after = await history.answersOf(history.create());
+    assert.deepStrictEqual(after, empty, "a new machine must be empty");
+  },
+
+  async "apply neither changes payloads nor keeps references to them"(history) {
+    const machine = history.create();
+    for (const command of history.commands) {
+      const payload = Uint8Array.from(command.payload);
+      await machine.apply([{ ...command, payload }]);
+      assert.deepEqual(payload, Uint8Array.from(command.payload), `payload ${command.index}`);
+      payload.fill(0xee);
+    }
+    const expected = await history.machineAt();
+    await history.assertSameState(machine, expected, "state after payloads were overwritten");
+  },
+
+  async "commands that are applied while a snapshot is being read do not change it"(history) {
+    const { half } = history;
+    const machine = await history.machineAt(half);
+    const rest = history.commands.slice(half);
+    const steps = machine.snapshot()[Symbol.asyncIterator]();
+    const chunks: Uint8Array[] = [];
+    for (;;) {
+      // As on a node: a command can be applied while the next chunk is being read.
+      const [step] = await Promise.all([steps.next(), applyEach(machine, rest.splice(0, 1))]);
+      if (step.done === true) break;
+      chunks.push(Uint8Array.from(step.value));
+    }
+    await applyEach(machine, rest);
+
+    const bytes = Buffer.concat(chunks);
+    const restored = history.create();
+    await restored.restore(streamOf(bytes, bytes.length));
+    const original = await history.machineAt(half);
+    await history.assertSameState(restored, original, "snapshot of the first half");
+    const whole = await history.machineAt();
+    await history.assertSameState(machine, whole, "state after a snapshot of the first half");
+  },
+
+  async "two snapshots that are read at the same time each have the state of their own moment"(
+    history,
+  ) {
+    const { half } = history;
+    const machine = await history.machineAt(half);
+    const former = machine.snapshot()[Symbol.asyncIterator]();
+    const first = await former.next();
+    await applyEach(machine, history.commands.slice(half));
+    const later = await collect(machine.snapshot());
+    const chunks = first.done === true ? [] : [Uint8Array.from(first.value)];
+    for (let step = await former.next(); step.done !== true; step = await former.next())
+      chunks.push(Uint8Array.from(step.value));
+
+    for (const [bytes, count] of [
+      [Buffer.concat(chunks), half],
+      [later, history.commands.length],
+    ] as const) {
+      const restored = history.create();
+      await restored.restore(streamOf(bytes, bytes.length));
+      const original = await history.machineAt(count);
+      await history.assertSameState(restored, original, `one of two snapshots, at ${count}`);
+    }
+  },
+
+  async "restore replaces the whole state, whatever the size of the chunks"(history) {
+    const { half } = history;
+    const source = await history.machineAt(half);
+    const bytes = await collect(source.snapshot());
+    for (const size of [1, 7, 4096]) {
+      const target = await history.machineAt();
+      await target.restore(streamOf(bytes, size));
+      await history.assertSameState(target, source, `restored from chunks of ${size}`);
+    }
+  },
+
+  async "a snapshot that is abandoned when another one is restored has no effect"(history) {
+    const { half } = history;
+    const source = await history.machineAt(half);
+    const bytes = await collect(source.snapshot());
+    const machine = await history.machineAt();
+    const abandoned = machine.snapshot()[Symbol.asyncIterator]();
+    await abandoned.next();
+    await machine.restore(streamOf(bytes, bytes.length));
+    // The abandoned snapshot is allowed to fail now.
+    await abandoned.next().catch(() => undefined);
+    await abandoned.return?.().catch(() => undefined);
+    await history.assertSameState(machine, source, "restored while a snapshot was taken");
+  },
+
+  async "after a restore, commands have the same results as on the original machine"(history) {
+    for (const share of [0.25, 0.5, 0.75]) {
+      const at = Math.floor(history.commands.length * share);
+      const original = await history.machineAt(at);
+      const restored = history.create();
+      await restored.restore(original.snapshot());
+      const rest = history.commands.slice(at);
+      const expected = await applyEach(original, rest);
+      const results = await applyEach(restored, rest);
+      history.assertSameResults(results, expected, `results after a restore at ${at}`);
+      await history.assertSameState(restored, original, `state after a restore at ${at}`);
+    }
+  },
+
+  async "the snapshot of an empty machine can be restored"(history) {
+    const target = await history.machineAt();
+    await target.restore(history.create().snapshot());
+    await history.assertSameState(target, history.create(), "the empty state");
+  },
+
+  async "a query does not change the state"(history) {
+    const machine = history.create();
+    const expected = history.create();
+    for (const command of history.commands) {
+      await history.answersOf(machine);
+      const results = await machine.apply([command]);
+      history.assertSameResults(results, await expected.apply([command]), "results after queries");
+    }
+    await history.assertSameState(machine, expected, "state after queries");
+  },
+};
+
+/** A history of commands, with helpers that create and compare machines. */
+class History {
+  readonly commands: readonly AppliedCommand[];
+  /** Half the number of commands. */
+  readonly half: number;
+  readonly #seed: number;
+  readonly #fixture: StateMachineFixture<unknown, unknown, unknown>;
+
+  constructor(fixture: StateMachineFixture<unknown, unknown, unknown>, seed: number) {
+    this.#fixture = fixture;
+    this.#seed = seed;
+    this.commands = fixture.commands(seed).map((payload, position) => ({
+      // There is a gap after every third command, because no-op entries take indexes too.
+      index: position + 1 + Math.floor(position / 3),
+      term: 1 + Math.floor(position / 10),
+      time: 5 * position,
+      payload,
+    }));
+    this.half = Math.floor(this.commands.length / 2);
+    assert.ok(this.commands.length >= 20, "a history must have at least 20 commands");
+  }
+
+  create(): StateMachine {
+    return this.#fixture.create();
+  }
+
+  /** Returns a new machine that has applied the first `count` commands, one per batch. By default it has applied all. */
+  async machineAt(count: number = this.commands.length): Promise<StateMachine> {
+    const machine = this.create();
+    await applyEach(machine, this.commands.slice(0, count));
+    return machine;
+  }
+
+  async answersOf(machine: StateMachine): Promise<readonly unknown[]> {
+    const answers: unknown[] = [];
+    for (const query of this.#fixture.queries(this.#seed)) {
+      const answer = await machine.query(query);
+      if (answer instanceof Wait) answer.cancel();
+      answers.push(answer instanceof Wait ? "the query waits" : answer);
+    }
+    return answers;
+  }
+
+  /** Compares copies, so that a Buffer equals a `Uint8Array` with the same bytes. */
+  assertSameResults(actual: readonly unknown[], expected: readonly unknown[], note: string): void {
+    const text = `seed ${this.#seed}: ${note}`;
+    assert.deepStrictEqual(structuredClone(actual), structuredClone(expected), text);
+  }
+
+  /** Asserts that two machines have the same state: they give the same answers, and so do machines restored from them. */
+  async assertSameState(actual: StateMachine, expected: StateMachine, note: string): Promise<void> {
+    const text = `seed ${this.#seed}: ${note}`;
+    assert.deepStrictEqual(await this.answersOf(actual), await this.answersOf(expected), text);
+    const [again, mirror] = [this.create(), this.create()];
+    for (const [source, target] of [
+      [actual, again],
+      [expected, mirror],
+    ] as const) {
+      const bytes = await collect(source.snapshot());
+      await target.restore(streamOf(bytes, bytes.length));
+    }
+    assert.deepStrictEqual(await this.answersOf(again), await this.answersOf(mirror), text);
+  }
+}
+
+/** Waits, so that a machine that reads the clock of the system gets another time. */
+function waitOneMillisecond(): void {
+  // A loop that watches the clock would never end under the fake timers of a test runner.
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1);
+}
+
+/** Applies the commands one by one and returns their results. */
+async function applyEach(
+  machine: StateMachine,
+  commands: readonly AppliedCommand[],
+): Promise<readonly unknown[]> {
+  const results: unknown[] = [];
+  for (const command of commands) {
+    const given = await machine.apply([command]);
+    const text = `expected one result for command ${command.index}, got ${given.length}`;
+    assert.equal(given.length, 1, text);
+    results.push(...given);
+  }
+  return results;
+}
+
+async function collect(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const copies: Uint8Array[] = [];
+  for await (const chunk of chunks) copies.push(Uint8Array.from(chunk));
+  return Buffer.concat(copies);
+}
+
+async function* streamOf(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
+  for (let start = 0; start < bytes.length; start += size) yield bytes.slice(start, start + size);
+}
+
+const STORE_ID = "0123456789abcdef0123456789abcdef";
+
+const DURABLE_TESTS: Tests<Subject> = {
+  async "a new state is empty and has index 0"(subject) {
+    const { machine, index } = await subject.open();
+    assert.equal(index, 0);
+    await subject.assertStateAt(machine, 0, "a new state");
+  },
+
+  async "a restarted machine has the flushed state and its index, and continues from there"(
+    subject,
+  ) {
+    const { history } = subject;
+    for (const count of [1, history.half, history.half + 1]) {
+      const { machine, index } = await subject.open();
+      const found = history.commands.filter((command) => command.index <= index).length;
+      await applyEach(machine, history.commands.slice(found, count));
+      await subject.flushAt(machine, count);
+      const reopened = await subject.open();
+      assert.equal(reopened.index, subject.indexAt(count));
+      await subject.assertStateAt(reopened.machine, count, `state after ${count} commands`);
+    }
+    const { machine } = await subject.open();
+    const rest = history.commands.slice(history.half + 1);
+    const expected = await history.machineAt(history.half + 1);
+    history.assertSameResults(
+      await applyEach(machine, rest),
+      await applyEach(expected, rest),
+      "results after a restart",
+    );
+  },
+
+  async "commands that are applied during or after a flush are not part of it"(subject) {
+    const { history } = subject;
+    const { machine } = await subject.open();
+    await applyEach(machine, history.commands.slice(0, history.half));
+    const flush = subject.flushAt(machine, history.half);
+    await applyEach(machine, history.commands.slice(history.half));
+    await flush;
+    await subject.assertStateAt(machine, history.commands.length, "state after the flush");
+    const { machine: reopened, index } = await subject.open();
+    assert.equal(index, subject.indexAt(history.half));
+    await subject.assertStateAt(reopened, history.half, "state after a restart");
+  },
+
+  async "a restored snapshot takes effect with the next flush, together with its index"(subject) {
+    const { history } = subject;
+    const { machine } = await subject.open();
+    await applyEach(machine, history.commands.slice(0, 5));
+    await subject.flushAt(machine, 5);
+    await machine.restore((await history.machineAt(history.half)).snapshot());
+    await subject.assertStateAt(machine, history.half, "state after a restore");
+
+    const { machine: former, index } = await subject.open();
+    assert.equal(index, subject.indexAt(5), "a restore without a flush must not change the index");
+    await subject.assertStateAt(former, 5, "state after a restore without a flush");
+    await former.restore((await history.machineAt(history.half)).snapshot());
+    await subject.flushAt(former, history.half);
+    const reopened = await subject.open();
+    assert.equal(reopened.index, subject.indexAt(history.half));
+    await subject.assertStateAt(reopened.machine, history.half, "state after a restart");
+  },
+
+  async "the state of another storage counts as missing"(subject) {
+    const { machine } = await subject.open();
+    await applyEach(machine, subject.history.commands);
+    await subject.flushAt(machine, subject.history.commands.length);
+    const other = await subject.open(STORE_ID.toUpperCase());
+    assert.equal(other.index, 0);
+    await subject.assertStateAt(other.machine, 0, "state of another storage");
+  },
+};
+
+class Subject {
+  readonly history: History;
+  readonly #place: StatePlace<unknown, unknown, unknown>;
+  #machine: StateMachine | undefined;
+
+  constructor(history: History, place: StatePlace<unknown, unknown, unknown>) {
+    this.history = history;
+    this.#place = place;
+  }
+
+  /** Closes the current machine and opens another one. */
+  async open(
+    storeId: string = STORE_ID,
+  ): Promise<{ readonly machine: StateMachine; readonly index: number }> {
+    await this.close();
+    const machine = this.#place.create();
+    assert.ok(machine.durable, "the machine must have the property `durable`");
+    const index = await machine.durable.open(storeId);
+    this.#machine = machine;
+    return { machine, index };
+  }
+
+  async close(): Promise<void> {
+    const machine = this.#machine;
+    this.#machine = undefined;
+    await machine?.durable?.close();
+  }
+
+  /** Log index of the state after the first `count` commands. */
+  indexAt(count: number): number {
+    return this.history.commands[count - 1]?.index ?? 0;
+  }
+
+  async flushAt(machine: StateMachine, count: number): Promise<void> {
+    await machine.durable?.flush(this.indexAt(count));
+  }
+
+  async assertStateAt(machine: StateMachine, count: number, note: string): Promise<void> {
+    await this.history.assertSameState(machine, await this.history.machineAt(count), note);
+  }
+}

@@ -1,0 +1,116 @@
+/** Heartbeats (section 5.2), and the other timers of a leader. */
+
+import { assert } from "./assert.ts";
+import { clusterTimeNow } from "./cluster-time.ts";
+import { advanceCommit, commitFor } from "./commit.ts";
+import { send, sendAfterVote } from "./durability.ts";
+import { checkHealth, isBusy } from "./health.ts";
+import type { Heartbeat, HeartbeatResponse } from "./message.ts";
+import type { Progress } from "./progress.ts";
+import { probeForLostAppends } from "./replication.ts";
+import { followLeader } from "./role.ts";
+import { headerTo } from "./state.ts";
+import type { Leadership, RaftState } from "./state.ts";
+import { giveUpTransfer } from "./transfer.ts";
+import type { LogIndex } from "./types.ts";
+
+/** Returns the time of the leader's next timeout. */
+export function leaderDeadline(leadership: Leadership): number {
+  const { heartbeatDeadline, newsDeadline, quorumCheckDeadline, transfer } = leadership;
+  const deadline = Math.min(heartbeatDeadline, newsDeadline, quorumCheckDeadline);
+  return Math.min(deadline, transfer?.deadline ?? Infinity);
+}
+
+export function onLeaderTick(state: RaftState, leadership: Leadership): void {
+  const { now } = state;
+  if (now >= (leadership.transfer?.deadline ?? Infinity)) giveUpTransfer(state, leadership);
+  if (now >= leadership.heartbeatDeadline || hasNews(state, leadership))
+    leadership.roundWanted = true;
+  if (now >= leadership.quorumCheckDeadline) checkHealth(state, leadership);
+}
+
+/**
+ * Whether it is time to tell a follower that entries which it has stored are committed, because no append has done so. While later
+ * entries are not committed, no follower is notified: their commit will be news as well. So there are no additional heartbeats
+ * under a steady load.
+ */
+function hasNews(state: RaftState, leadership: Leadership): boolean {
+  if (state.now < leadership.newsDeadline) return false;
+  leadership.newsDeadline = Infinity;
+  if (state.log.lastIndex > state.commitIndex) return false;
+  return [...leadership.progress.values()].some(
+    (progress) => progress.sentCommit < commitFor(state, progress),
+  );
+}
+
+/** Sends one round of heartbeats if it is due or if a read needs one. Called once at the end of a turn. */
+export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
+  if (!leadership.roundWanted) return;
+  leadership.roundWanted = false;
+  leadership.round += 1;
+  leadership.heartbeatDeadline = state.now + state.options.heartbeatIntervalMs;
+  leadership.newsDeadline = Infinity;
+  const time = clusterTimeNow(state, leadership);
+  const promise = state.now < leadership.leaseWantedUntil;
+  for (const progress of leadership.progress.values()) {
+    send(state, {
+      type: "Heartbeat",
+      ...headerTo(state, progress.id),
+      leaderCommit: commitFor(state, progress),
+      promise,
+      round: leadership.round,
+      time,
+    });
+    progress.sentCommit = commitFor(state, progress);
+    if (promise) progress.timedHeartbeat ??= { round: leadership.round, sentAt: state.now };
+    // The response to this round must not confirm an earlier one, which may have been lost together with its promise.
+    else progress.timedHeartbeat = undefined;
+  }
+}
+
+/** Advances the commit index without a check of the log. The leader sends only an index up to which the logs match (see `commitFor`). */
+export function adoptCommit(state: RaftState, leaderCommit: LogIndex): void {
+  assert(
+    leaderCommit <= state.log.lastIndex,
+    "this server has lost entries that it had acknowledged",
+    "this server",
+  );
+  advanceCommit(state, leaderCommit);
+}
+
+/**
+ * Follows the leader, adopts its commit index and confirms its round. The response does not wait
+ * for entries that are being written.
+ */
+export function onHeartbeat(state: RaftState, message: Heartbeat): void {
+  assert(message.term === state.currentTerm, "the message has the current term");
+  followLeader(state, message.from, message.time);
+  if (message.promise) state.promisedUntil = state.stickyUntil;
+  adoptCommit(state, message.leaderCommit);
+  sendAfterVote(state, {
+    type: "HeartbeatResponse",
+    ...headerTo(state, message.from),
+    round: message.round,
+    busy: isBusy(state),
+    lastApplied: state.lastApplied,
+  });
+  state.isReceiving = false;
+}
+
+/** Records that the follower has answered the round, and checks for lost appends. */
+export function onHeartbeatResponse(
+  state: RaftState,
+  progress: Progress,
+  message: HeartbeatResponse,
+): void {
+  progress.round = Math.max(progress.round, message.round);
+  const { health, timedHeartbeat } = progress;
+  health.lastApplied = message.lastApplied;
+  health.wasBusy ||= message.busy;
+  health.isTransferring ||= message.busy;
+  if (timedHeartbeat !== undefined && message.round >= timedHeartbeat.round) {
+    progress.promisedAt = timedHeartbeat.sentAt;
+    progress.timedHeartbeat = undefined;
+  }
+  probeForLostAppends(state, progress);
+}

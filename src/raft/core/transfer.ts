@@ -1,0 +1,108 @@
+/**
+ * Leadership transfer (thesis 3.10): the leader refuses new commands, sends the target its whole
+ * log, and lets it start an election.
+ */
+
+import { assert } from "./assert.ts";
+import { send } from "./durability.ts";
+import { campaign, mayCampaign } from "./election.ts";
+import { has, isLastCommitted, isVoter, lastConfiguration } from "./membership.ts";
+import type { TimeoutNow } from "./message.ts";
+import type { Input } from "./ready.ts";
+import { becomeFollower } from "./role.ts";
+import { configurationOf, headerTo } from "./state.ts";
+import type { Leadership, RaftState } from "./state.ts";
+import type { NodeId } from "./types.ts";
+
+/** Starts a transfer. A repeated request changes nothing; a request with another target replaces the first one. */
+export function onTransfer(state: RaftState, input: Input & { type: "transfer" }): void {
+  const { leadership } = state;
+  if (leadership === undefined) return;
+  const { transfer } = leadership;
+  const target = input.target ?? transfer?.target ?? successorOf(state, leadership);
+  if (target === undefined || target === transfer?.target || !maySucceed(state, target)) return;
+
+  startTransfer(state, leadership, target);
+}
+
+/**
+ * Whether this leader has to hand over, because a committed change has removed it or made it a learner. Until then it
+ * leads without counting itself (thesis 4.2.2).
+ */
+export function isRetired(state: RaftState): boolean {
+  return (
+    !isVoter(configurationOf(state), state.options.id) &&
+    isLastCommitted(state.configurations, state.commitIndex)
+  );
+}
+
+/** Starts the transfer with which a retired leader ends its term. */
+export function handOver(state: RaftState, leadership: Leadership): void {
+  if (leadership.transfer !== undefined) return;
+  const target = successorOf(state, leadership);
+  if (target === undefined) return;
+  startTransfer(state, leadership, target);
+  // The other members, also removed ones, learn that the change is committed.
+  leadership.roundWanted = true;
+}
+
+/**
+ * Sends one TimeoutNow as soon as the target has the whole log. A retired leader first commits all commands that it has
+ * accepted, so that their clients get an answer, and then steps down. Called at the end of each turn.
+ */
+export function continueTransfer(state: RaftState, leadership: Leadership): void {
+  const { transfer, progress } = leadership;
+  if (transfer === undefined || transfer.asked) return;
+  const { lastIndex } = state.log;
+  if (progress.get(transfer.target)?.matchIndex !== lastIndex) return;
+  const mustLeave = isRetired(state);
+  if (mustLeave && state.commitIndex < lastIndex) return;
+
+  transfer.asked = true;
+  leadership.hasAskedSuccessor = true;
+  send(state, { type: "TimeoutNow", ...headerTo(state, transfer.target) });
+  if (mustLeave) becomeFollower(state, state.currentTerm);
+}
+
+/** The transfer has taken too long. The leader accepts commands again (thesis 3.10), or steps down if it is retired. */
+export function giveUpTransfer(state: RaftState, leadership: Leadership): void {
+  leadership.transfer = undefined;
+  if (isRetired(state)) becomeFollower(state, state.currentTerm);
+}
+
+/** Refuses new commands from now on, until `target` has taken over or an election timeout has passed. */
+export function startTransfer(
+  { now, options }: RaftState,
+  leadership: Leadership,
+  target: NodeId,
+): void {
+  leadership.transfer = { target, deadline: now + options.electionTimeoutMs, asked: false };
+}
+
+/** Whether `id` can take over: it is another voter, and still is one after the change in progress. */
+export function maySucceed(state: RaftState, id: NodeId): boolean {
+  const configuration = configurationOf(state);
+  const { voters } = lastConfiguration(configuration);
+  return id !== state.options.id && isVoter(configuration, id) && has(voters, id);
+}
+
+/** Returns the possible successor with the longest log. Of equal ones, returns the one that has responded last. */
+function successorOf(state: RaftState, { progress }: Leadership): NodeId | undefined {
+  const [best] = [...progress.values()]
+    .filter(({ id }) => maySucceed(state, id))
+    .toSorted((a, b) => b.matchIndex - a.matchIndex || b.heardAt - a.heardAt);
+  return best?.id;
+}
+
+/**
+ * Starts an election at once. There is no PreVote, because the other servers still hear
+ * from the old leader (thesis 4.2.3).
+ */
+export function onTimeoutNow(state: RaftState, message: TimeoutNow): void {
+  assert(message.term === state.currentTerm, "the message has the current term");
+  if (state.role === "leader" || !mayCampaign(state)) return;
+  // Stricter than `mayCampaign`: this server must be a voter of the configuration in force.
+  if (!isVoter(configurationOf(state), state.options.id)) return;
+
+  campaign(state, true);
+}

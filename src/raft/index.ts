@@ -1,0 +1,56 @@
+/** Exports of `quorate/raft`: a member for a state machine of your own, its storages and transports, and their interfaces. */
+
+export type { FoundingRecord } from "./core/founding.ts";
+export type { PeerStatus } from "./core/status.ts";
+export type { LogIndex, Role, Term } from "./core/types.ts";
+export { isRaftError, RaftError } from "./errors.ts";
+export type { LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
+export { systemClock } from "./interfaces/clock.ts";
+export type { Clock, Timer } from "./interfaces/clock.ts";
+export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
+export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
+export type { Logger } from "./interfaces/logger.ts";
+export type * from "./interfaces/members.ts";
+export type { Answered, Applied, CompletionHandler } from "./interfaces/results.ts";
+export type {
+  AppliedCommand,
+  DurableState,
+  FullDiskAdvice,
+  LeaderTask,
+  LedCluster,
+  StateMachine,
+} from "./interfaces/state-machine.ts";
+export { emptySnapshot, MAX_CHUNK_BYTES } from "./interfaces/storage.ts";
+export type {
+  DiskUsage,
+  EntryRange,
+  OpenedStorage,
+  SpaceLevel,
+  Storage,
+  StorageIdentity,
+} from "./interfaces/storage.ts";
+export type * from "./interfaces/transport.ts";
+export type * from "./interfaces/verification.ts";
+export { Notifier, Wait } from "./interfaces/waiting.ts";
+export type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./node/call.ts";
+export type { RaftNodeEvents } from "./node/events.ts";
+export { RaftNode } from "./node/node.ts";
+export type { NodeOptions, RepairOptions } from "./node/node.ts";
+export type { NodeLimits, RaftTuning, SnapshotPolicy } from "./node/options.ts";
+export type { Diagnostics, NodeStatus } from "./node/status.ts";
+export { fileStorage } from "./storage/file-storage.ts";
+export type { FileStorageOptions } from "./storage/file-storage.ts";
+export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
+export type { Credentials, MemberCredentials } from "./transport/authentication.ts";
+export { MemoryNetwork } from "./transport/memory.ts";
+export type {
+  DeliveryPolicy,
+  MemoryClientLink,
+  MemoryNetworkOptions,
+  MemoryTransport,
+} from "./transport/memory.ts";
+export { decodeMessage, encodeMessage, WIRE_VERSION } from "./transport/messages.ts";
+export { TcpTransport } from "./transport/tcp.ts";
+export type { TcpTransportOptions } from "./transport/tcp.ts";
+export type { TlsOptions } from "./transport/tls.ts";
+export { createSecret, createToken } from "./transport/tokens.ts";

@@ -1,0 +1,99 @@
+/** Time and timers. All code in `src` uses a `Clock`, so that the simulator can replace it. */
+
+/** A pending callback. */
+export interface Timer {
+  /** Prevents the callback. Has no effect if it was called already. */
+  cancel(): void;
+}
+
+/** The source of time and timers for members and clients. Tests can replace it. */
+export interface Clock {
+  /** Milliseconds since an arbitrary moment, possibly with a fraction. They never go back, unlike the wall clock. */
+  now(): number;
+  /**
+   * Milliseconds since 1970 by the wall clock, like `Date.now`. It can be wrong, and jump forward and back. So it serves only to compare
+   * with a date that a user has chosen, never to measure a duration.
+   */
+  wallTime(): number;
+  /** Calls back once after about `delayMs`, which may exceed 2^31 - 1. A pending timer keeps the process alive. */
+  setTimer(delayMs: number, callback: () => void): Timer;
+  /** Calls back once, after the I/O events that are due now, like `setImmediate`. */
+  defer(callback: () => void): void;
+  /** Calls back once, right after the running code, like `queueMicrotask`. */
+  soon(callback: () => void): void;
+}
+
+/** The methods of a `Clock`. */
+export const clockMethods: readonly (keyof Clock)[] = [
+  "now",
+  "wallTime",
+  "setTimer",
+  "defer",
+  "soon",
+];
+
+/** With a longer delay, `setTimeout` of Node fires at once. */
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
+class SystemClock implements Clock {
+  now(): number {
+    return performance.now();
+  }
+
+  wallTime(): number {
+    return Date.now();
+  }
+
+  setTimer(delayMs: number, callback: () => void): Timer {
+    let handle: NodeJS.Timeout;
+    const arm = (remainingMs: number): void => {
+      const step = Math.min(remainingMs, MAX_TIMEOUT_MS);
+      handle = setTimeout(() => (remainingMs > step ? arm(remainingMs - step) : callback()), step);
+    };
+    arm(Math.max(0, delayMs));
+    return { cancel: () => clearTimeout(handle) };
+  }
+
+  defer(callback: () => void): void {
+    setImmediate(callback);
+  }
+
+  soon(callback: () => void): void {
+    // Faster than queueMicrotask, which also tracks each call.
+    void NOW.then(callback);
+  }
+}
+
+const NOW: Promise<void> = Promise.resolve();
+
+/** The clock of this machine. */
+export const systemClock: Clock = new SystemClock();
+
+/** A single timer for any number of deadlines. It fires at the earliest one. */
+export class DeadlineTimer {
+  readonly #clock: Clock;
+  readonly #onDue: () => void;
+  #timer: Timer | undefined;
+  #at = Infinity;
+
+  constructor(clock: Clock, onDue: () => void) {
+    this.#clock = clock;
+    this.#onDue = onDue;
+  }
+
+  /** Sets the timer to fire once at `at`, in milliseconds of the clock. Does nothing if it fires earlier anyway. */
+  setFor(at: number): void {
+    if (at >= this.#at) return;
+    this.#timer?.cancel();
+    this.#at = at;
+    this.#timer = this.#clock.setTimer(at - this.#clock.now(), () => {
+      this.#at = Infinity;
+      this.#onDue();
+    });
+  }
+
+  cancel(): void {
+    this.#timer?.cancel();
+    this.#at = Infinity;
+  }
+}

@@ -1,0 +1,291 @@
+/** The state machine that you write, its commands, and the task that proposes commands on the leader. */
+
+import type { LogIndex } from "../core/types.ts";
+import type { Logger } from "./logger.ts";
+import type { StateRecord } from "./verification.ts";
+import type { Wait } from "./waiting.ts";
+
+/** A committed command. */
+export interface AppliedCommand {
+  /** Log index: unique in this cluster and ascending, with gaps. It can serve as a fencing token. */
+  readonly index: number;
+  readonly term: number;
+  /** Time of the cluster in milliseconds. It is the same on every member, never goes back, and stands still without a leader. */
+  readonly time: number;
+  /** The bytes of the command. Do not change them, and copy what you keep. */
+  readonly payload: Uint8Array;
+}
+
+/**
+ * A replicated state machine (section 2 of the paper).
+ *
+ * **Determinism.** The same commands in the same order must give the same results and the same state on every member, also if
+ * members run different versions of your program. So `apply` must not use a clock, randomness or I/O. Use the command's
+ * `time` instead of `Date.now()`.
+ *
+ * **Errors.** An exception in `apply` stops the node with `RAFT_APPLY_FAILED`. For an invalid command, return a result that
+ * says so, or refuse it in `checkCommand`.
+ *
+ * **Types.** `Command` is the type that `propose` accepts. It is bytes, perhaps with a mark for the compiler, as `JsonCommand` has.
+ *
+ * **Deadlocks.** `apply` and `restore` must not await `propose`, `read` or `stop` of their own node, because these wait for
+ * `apply` and `restore`.
+ */
+export interface StateMachine<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+> {
+  /**
+   * Says what the commands and the state mean, for example `"counter"`: 1 to 64 characters. Default `"unnamed"`. Members, clients,
+   * data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`, before anything is written.
+   * So the name must stay the same in all versions of your program.
+   */
+  readonly name?: string | undefined;
+  /** Applies the commands in order. Returns one result for each command, in the same order. The node passes `maxBytes` only to the store. */
+  apply(
+    commands: readonly AppliedCommand[],
+    maxBytes?: number,
+  ): readonly Result[] | Promise<readonly Result[]>;
+  /**
+   * Whether `apply` takes `maxBytes`. It may then end after any command that brings the memory for its results and changes to this size, and
+   * return fewer results. The node passes the other commands again.
+   *
+   * @internal
+   */
+  readonly stopsEarly?: boolean | undefined;
+  /**
+   * Answers a query from the current state without changing it. It is never called while `apply` or `restore` is running, but
+   * later commands can be applied while it awaits something itself.
+   *
+   * The node always passes `index`: the state contains exactly the commands up to this log index.
+   *
+   * A query that has no answer yet can return a `Wait` of a `Notifier`. It is repeated when its subject is notified.
+   *
+   * An exception rejects only this read, and clients repeat it if the code is `RAFT_OVERLOADED`. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
+   * stops, because its other answers could be wrong, too.
+   */
+  query(
+    query: Query,
+    index?: LogIndex,
+    /** @internal */
+    agreedTime?: AgreedTime,
+  ): Answer | Wait | Promise<Answer | Wait>;
+  /**
+   * Returns the state at the moment of the call, in chunks of any size. Later commands are applied while the chunks are read.
+   * The node requests the first chunk before it applies anything else, so a generator must capture the whole state before its
+   * first `yield`. The node stops reading if it is stopped or restores another snapshot; the generator may throw then. Several
+   * snapshots can be read at the same time: one for the disk, one for each member that is far behind, and a backup.
+   */
+  snapshot(): AsyncIterable<Uint8Array>;
+  /** Replaces the whole state with a snapshot. The chunks have other sizes than those of `snapshot`. */
+  restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /**
+   * Returns the replicated state as records, so that the members can compare it (see `RaftNode.verify`). Equal states must give equal records on
+   * all members and in all versions of your program.
+   *
+   * An array or a generator is read at once, and can have any order. For a large state, yield pages from an `async` generator, in the order
+   * of their paths. Like `snapshot`, it must capture the state before its first `yield`. An exception only leaves this member unchecked.
+   */
+  records?: (() => Iterable<StateRecord> | AsyncIterable<readonly StateRecord[]>) | undefined;
+  /** Only needed if the state machine keeps its state on disk. */
+  readonly durable?: DurableState | undefined;
+  /**
+   * The highest version of its commands and its state that this build supports. Default 1. Members announce it to each other, so
+   * that the leader can raise the version of the cluster when all of them support the next one (see `LeaderTask`).
+   */
+  readonly formatVersion?: number | undefined;
+  /**
+   * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default they are equal. Only
+   * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
+   * `RAFT_INVALID_COMMAND`.
+   *
+   * @internal
+   */
+  encodeCommand?(command: Command): Uint8Array;
+  /**
+   * Checks a command before it enters the log, also if a client has sent it. `payload` is what `apply` would receive. If it throws, the
+   * command is rejected with `RAFT_INVALID_COMMAND` and this message. An error with the code `RAFT_TOO_LARGE`, `RAFT_FORBIDDEN` or
+   * `RAFT_OVERLOADED` keeps its code. Commands that are in the log already are not checked again.
+   */
+  checkCommand?(payload: Uint8Array): void;
+  /**
+   * Says whether the leader accepts a command although a disk is full. `payload` is what `apply` would receive. Only the leader calls
+   * it, and only if space is low. By default, commands of up to 1 KiB use the reserve, because they may delete something, and longer
+   * ones are refused. If it throws, the command is rejected with `RAFT_INVALID_COMMAND`.
+   */
+  whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
+  /**
+   * Returns the number of writes for which a command stands. Default 1. Only metrics use it. `payload` is what `apply` would receive. It must
+   * not throw, whatever the bytes are.
+   *
+   * @internal
+   */
+  writesIn?(payload: Uint8Array): number;
+  /**
+   * Only needed if the state depends on the wall clock. The members then compare their clocks. The leader calls it before it appends commands
+   * to its log, and passes each payload through the function that it returns, if any. `origin` is the agreed time in milliseconds since 1970
+   * minus the cluster time, or `undefined` if no majority of the clocks agrees. It rarely changes within a term. Neither function may throw.
+   *
+   * @internal
+   */
+  stamper?: ((term: number, origin: number | undefined) => Stamper | undefined) | undefined;
+}
+
+/** Returns the payload that `apply` receives instead of this one. */
+export type Stamper = (payload: Uint8Array) => Uint8Array;
+
+/**
+ * Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if no majority agrees.
+ * Local reads do not get it. A query may use it to wait for a command that is due, but its answer must not depend on it.
+ */
+export type AgreedTime = () => number | undefined;
+
+/** The treatment of a command while the disk of a voter has no room for new data. */
+export type FullDiskAdvice =
+  /** The command does not make the state larger. */
+  | "accept"
+  /** The command adds data, but it ends work that has begun. It is refused only when three quarters of the reserve are in use. */
+  | "use-reserve"
+  /** The command is rejected with `RAFT_NO_SPACE`. */
+  | "refuse";
+
+/** Asks `machine.whenDiskIsFull`, or returns the default. */
+export function whenDiskIsFull(
+  machine: Pick<StateMachine, "whenDiskIsFull">,
+  payload: Uint8Array,
+): FullDiskAdvice {
+  return machine.whenDiskIsFull?.(payload) ?? (payload.length <= 1024 ? "use-reserve" : "refuse");
+}
+
+/**
+ * The disk of a state machine that keeps its state there. After a restart, such a machine continues with the state of its last
+ * `flush`, and the node applies the commands after it again. So the log only needs the commands since the last flush, and
+ * snapshots are only made for members that lack old entries, and for backups.
+ *
+ * A state that is damaged or belongs to another storage must be deleted, and counts as missing. The node then restores it from the
+ * log or from another member. A state of a newer version must be refused and kept.
+ */
+export interface DurableState {
+  /**
+   * Opens the state. Resolves with the log index of its last flush, or with 0 if it was never flushed: the state is empty then.
+   * `storeId` identifies the member's log. Called once, before all other methods of the machine. Rejects with `RAFT_LOCKED` if
+   * another process uses the state, with `RAFT_FORMAT_VERSION` if this version does not support it, or if the disk fails. Nothing
+   * stays open after a rejection.
+   */
+  open(storeId: string): Promise<LogIndex>;
+  /**
+   * Makes the state durable as it is at the moment of the call, together with `index`: after a crash, `open` finds both or
+   * neither. Resolves when they are on disk. Later commands are applied in the meantime. The node calls it again only after
+   * the last call has resolved, and always after `restore`, before it applies another command. A `restore` can begin during a
+   * flush.
+   */
+  flush(index: LogIndex): Promise<void>;
+  /**
+   * Returns the approximate size in bytes of the changes that are only in memory. The node flushes the state when there are many.
+   * `commandBytes` is the size of the commands since the last flush, which counts by default. Only needed if small commands can change
+   * much, or if many commands change the same data.
+   */
+  unflushedBytes?(commandBytes: number): number;
+  /**
+   * Returns the space of deleted data to the file system, while commands are applied and flushed. The node calls it every few seconds,
+   * after the last call has settled. `close` must end it soon.
+   */
+  reclaim?(effort: ReclaimEffort): Promise<void>;
+  /**
+   * Deletes the state and returns its space: after a crash, `open` finds the whole state or none. The node calls it just before
+   * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.
+   */
+  discard?(): Promise<void>;
+  /**
+   * Returns the last bytes of `saveNote`, unless `restore` has replaced the state since.
+   *
+   * @internal
+   */
+  readNote?(): Uint8Array | undefined;
+  /**
+   * Keeps a few bytes next to the state. They are not replicated.
+   *
+   * @internal
+   */
+  saveNote?(note: Uint8Array): Promise<void>;
+  /**
+   * Makes the next snapshot leave out damaged records, instead of failing.
+   *
+   * @internal
+   */
+  skipDamage?(): void;
+  /** Waits for running operations and releases all resources. What was not flushed may be lost. */
+  close(): Promise<void>;
+}
+
+/**
+ * The amount of work that `DurableState.reclaim` should do. `"usual"`: it must not slow down the member. `"urgent"`: space is low. `"thorough"`:
+ * the disk is full, so even small gains are worth much work.
+ */
+export type ReclaimEffort = "usual" | "urgent" | "thorough";
+
+/** The state of a state machine at one log index. */
+export interface CapturedState {
+  /** The name of the state machine. Only a state machine of this name can restore the chunks. */
+  readonly stateMachine: string;
+  readonly index: number;
+  /** A term that is at least as high as that of the entry at `index`. */
+  readonly term: number;
+  /** A cluster time in milliseconds that is at least as high as that of the entry at `index`. */
+  readonly time: number;
+  /** The chunks that `StateMachine.restore` accepts. They can be read only once. */
+  readonly chunks: AsyncIterable<Uint8Array>;
+}
+
+/** The content of a backup file. */
+export interface Backup extends CapturedState {
+  /** When the backup was made, in milliseconds since 1970. */
+  readonly createdAt: number;
+}
+
+/** The name of a state machine that has none. */
+export const UNNAMED = "unnamed";
+
+/** The methods of a `StateMachine`. */
+export const stateMachineMethods: readonly (keyof StateMachine)[] = [
+  "apply",
+  "query",
+  "snapshot",
+  "restore",
+];
+
+/** The cluster, as its leader sees it. */
+export interface LedCluster {
+  /** The term of this leader. Commands with this term were proposed on this member. */
+  readonly term: number;
+  /** Time of the cluster in milliseconds. A command that is proposed now gets this time or a later one. */
+  readonly time: number;
+  /**
+   * The lowest `formatVersion` of the state machines of all members, including learners, and members that are being added or have
+   * just been removed. `undefined` as long as one of them has not introduced itself to the leader.
+   */
+  readonly formatVersion: number | undefined;
+  /**
+   * The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` if no majority agrees, or if the state machine has
+   * no `stamper`.
+   *
+   * @internal
+   */
+  readonly wallTime?: number | undefined;
+  /** The logger of the leader, for warnings that only one member should give. */
+  readonly logger?: Logger | undefined;
+}
+
+/**
+ * Returns a command that no client has sent, for example because something expires. The node proposes it, and `apply` receives its
+ * bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
+ *
+ * The node calls it about once per heartbeat interval, beginning when the state machine has applied all commands of former leaders.
+ * After it has returned a command, it is only called again when that command was applied or has failed. A command can be proposed
+ * twice, because the former leader may have proposed it, too.
+ *
+ * An exception stops the node with `RAFT_APPLY_FAILED`.
+ */
+export type LeaderTask = (cluster: LedCluster) => Uint8Array | undefined;

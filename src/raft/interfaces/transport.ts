@@ -1,0 +1,341 @@
+/** The transport interface: messages between members, and connections of clients to members. */
+
+import type { FoundingState } from "../core/founding.ts";
+import type { Message } from "../core/message.ts";
+import type { LogIndex, NodeId, SnapshotMeta, Term } from "../core/types.ts";
+import type { Clock } from "./clock.ts";
+import type { Logger } from "./logger.ts";
+import type { SpaceLevel } from "./storage.ts";
+import type { Checksum, Verification } from "./verification.ts";
+
+/** Part of a snapshot for a follower (InstallSnapshot, figure 13). The node handles it without the core. */
+export interface SnapshotChunk {
+  readonly type: "SnapshotChunk";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** The leader's term. */
+  readonly term: Term;
+  readonly snapshot: SnapshotMeta;
+  /** Position of this chunk in the snapshot, from 0. */
+  readonly chunk: number;
+  /** Whether this is the last chunk. */
+  readonly done: boolean;
+  /** At most `MAX_CHUNK_BYTES` long. */
+  readonly data: Uint8Array;
+}
+
+/**
+ * Asks for the next chunk, and thereby confirms all chunks before it. `next` is 0 if the receiver has lost them or does not
+ * need the snapshot: the sender then stops.
+ */
+export interface SnapshotChunkResponse {
+  readonly type: "SnapshotChunkResponse";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly term: Term;
+  readonly snapshotId: string;
+  readonly next: number;
+}
+
+/** Asks any member for its state, because the sender has lost its own. Answered by the chunks of a snapshot. */
+export interface StateRequest {
+  readonly type: "StateRequest";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly term: Term;
+  /** Minimum log index of the state. */
+  readonly minIndex: LogIndex;
+}
+
+/** Like `StateRequest`, but a member in quarantine answers it too, because an operator has chosen its state. Revision 2. */
+export interface RepairRequest extends Omit<StateRequest, "type"> {
+  readonly type: "RepairRequest";
+}
+
+/** Tells the leader how much space the sender has on its disk. */
+export interface SpaceReport {
+  readonly type: "SpaceReport";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly term: Term;
+  readonly level: SpaceLevel;
+  /** Number of bytes of commands after `lastApplied` that the sender can take, whatever they are. */
+  readonly windowBytes: number;
+  readonly lastApplied: LogIndex;
+  /** Whether the disk of the sender was recently too full for a snapshot. If so, the leader sends no snapshot. */
+  readonly refusesSnapshots: boolean;
+}
+
+/** Asks a member for the time of its wall clock. */
+export interface ClockQuestion {
+  readonly type: "ClockQuestion";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** The time of the sender's monotonic clock in milliseconds. */
+  readonly askedAt: number;
+}
+
+/** Answers a `ClockQuestion`, and repeats its `askedAt`. */
+export interface ClockReport extends Omit<ClockQuestion, "type"> {
+  readonly type: "ClockReport";
+  /** Milliseconds since 1970. */
+  readonly wallTime: number;
+}
+
+/**
+ * The state of a member without a cluster, and the answer to it (see `core/founding.ts`). The only message whose `to` can be a
+ * name without a store id: members do not know each other's disks yet.
+ */
+export interface FoundingMessage {
+  readonly type: "Founding";
+  readonly from: NodeId;
+  readonly to: string;
+  readonly state: FoundingState;
+}
+
+/** Asks a member for the checksum of its state at a log index. The leader repeats it until it has the result. */
+export interface ChecksumRequest {
+  readonly type: "ChecksumRequest";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** The term of the leader, and the number of the check, from 1. */
+  readonly term: Term;
+  readonly number: number;
+  readonly index: LogIndex;
+}
+
+/** Answers a `ChecksumRequest`. It has a checksum or a problem when the work has ended. With the number 0, it asks for a new check. */
+export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index"> {
+  readonly type: "ChecksumReport";
+  /** Rises as long as the work goes on. */
+  readonly progress: number;
+  readonly checksum?: Checksum | undefined;
+  readonly problem?: string | undefined;
+}
+
+/** Tells a member the result of the last check. */
+export interface VerdictMessage {
+  readonly type: "Verdict";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly verification: Verification;
+}
+
+/** The messages of revision 2. */
+export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
+
+/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, verification, and founding. */
+export type PeerMessage =
+  | Message
+  | SnapshotChunk
+  | SnapshotChunkResponse
+  | StateRequest
+  | RepairRequest
+  | SpaceReport
+  | ClockQuestion
+  | ClockReport
+  | VerificationMessage
+  | FoundingMessage;
+
+/** The introduction of a member when a connection is opened. */
+export interface PeerIdentity {
+  /** The name that people use, for example `n1`. A TLS certificate of a member contains it. */
+  readonly name: string;
+  /** Name and store, for example `n1/6f2a91c0`. A member with a new disk has another id. */
+  readonly nodeId: NodeId;
+  /** The cluster that the member belongs to, or `""` if it belongs to none yet. */
+  readonly clusterUid: string;
+  /** The address at which the member can be reached, according to itself. */
+  readonly address: string;
+  /** The highest format version that its state machine supports, at least 1. */
+  readonly formatVersion: number;
+  /** The name of its state machine. */
+  readonly stateMachine: string;
+  /** The kinds of messages that it understands: 2 from version 0.3.0 on. If it is missing, it counts as 1. */
+  readonly revision?: number | undefined;
+}
+
+/** A member to which the transport keeps a connection. */
+export interface Peer {
+  /** The name without a store id. It is unique in the list. */
+  readonly name: string;
+  /** `host:port`, at least one. The transport tries them in turn, starting with the first one. */
+  readonly addresses: readonly string[];
+}
+
+/** The other side of a connection, according to its certificate or its key. */
+export interface Caller {
+  readonly name: string;
+  /** A member speaks Raft, an operator also changes the members and takes backups, and an application only uses the store. */
+  readonly role: "member" | "operator" | "application";
+}
+
+/** One end of a connection between a client and a member. Frames arrive complete and in order. */
+export interface Connection {
+  /** Address of the other side, for logs. */
+  readonly remote: string;
+  /** The other side. Without authentication, its name is `remote`, and its role is `"member"`, which may do everything. */
+  readonly caller: Caller;
+  /** On the member's side: the argument `relayTo` of `ClientLink.connect`. */
+  readonly relayTo?: string | undefined;
+  /** Number of bytes that were sent but have not left yet. If it grows large, a sender can wait for `onDrained`. */
+  readonly bufferedBytes: number;
+  /** Sends a frame, which must not be changed afterwards. Never throws or blocks, and has no effect after `close`. */
+  send(frame: Uint8Array): void;
+  /** Stops receiving frames, so that the other side has to wait, or goes on. Without it, a relay buffers what a slow client has not read. */
+  setPaused?(isPaused: boolean): void;
+  /**
+   * Closes the connection. Frames that were already sent still leave if this needs no waiting. `onClose` is called on this
+   * side too. Idempotent.
+   */
+  close(): void;
+}
+
+/** The callbacks of one end of a connection. */
+export interface ConnectionHandler {
+  /**
+   * Called while connecting, each time the other side has completed a step, and afterwards each time a part of a large frame has
+   * arrived. The caller can then extend its timeout.
+   */
+  onProgress?(): void;
+  /** Called for each received frame, which the handler may keep. An exception closes the connection. */
+  onFrame(frame: Uint8Array): void;
+  /** Called whenever `bufferedBytes` has dropped to 0, even if the frame could leave immediately. Never called during `send`. */
+  onDrained?(): void;
+  /** Called exactly once, when the connection has ended. */
+  onClose(error: Error | undefined): void;
+}
+
+/** Begins a `relayTo` that asks for a certain member, and not for the leader. No name contains a slash. @internal */
+export const TO_MEMBER = "member/";
+
+/** Connects clients to members. Replaceable like the transport, so that the simulator can run the real client. */
+export interface ClientLink {
+  /**
+   * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if that fails, with `RAFT_OVERLOADED` if the
+   * member has no room for the client now, with `RAFT_HANDSHAKE_REFUSED` or a more specific code if it will not accept the
+   * client later either, and with `RAFT_ABORTED` if `signal` aborts.
+   *
+   * `relayTo` is the name of a leader that the client cannot reach. If the member follows this leader, it passes the connection on. With
+   * `member/NAME`, it passes it on to that member, whether it leads or not. A member that cannot do so serves the client itself. The link
+   * only carries the text. The client must then send nothing before it has received a frame.
+   */
+  connect(
+    address: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+    relayTo?: string,
+  ): Promise<Connection>;
+  /** Closes all connections of this link. */
+  close(): Promise<void>;
+}
+
+/** The callbacks through which a transport reports to its node. */
+export interface TransportHandler {
+  /** Called for each received message. Must not throw. */
+  onMessage(message: PeerMessage): void;
+  /**
+   * Called each time a part of a message from the member `from` has arrived, but not its end. A transport must call it if a
+   * message can take longer than three election timeouts. Otherwise the leader takes the member for stalled, and may step down.
+   */
+  onProgress?(from: NodeId): void;
+  /**
+   * Called when the process of the member `id` has probably ended: its connection has closed, and a new one has failed. If it was the
+   * leader, the others elect a new one without waiting for their election timeout. The report may be repeated, and may be wrong: safety
+   * does not depend on it. A transport need not notice a machine that dies silently.
+   */
+  onPeerGone?(id: NodeId): void;
+  /** Returns what this member currently says about itself. The transport sends it in each handshake. */
+  introduce(): PeerIdentity;
+  /**
+   * Decides whether a peer may talk to this member. Returns `undefined` if so, otherwise the reason. The transport calls it for
+   * each new connection, before it delivers a message, and closes the connection if the peer is refused. It calls it again every
+   * few seconds, because the peer may have been removed since; when the peer connects again, it learns the reason.
+   */
+  admitPeer(peer: PeerIdentity): PeerRefusal | undefined;
+  /** Called when a peer refuses this member, and again only if the reason changes. The transport keeps trying to connect. */
+  onRefused(peer: string, refusal: PeerRefusal): void;
+  /** Called when a client has connected. Returns the handler of the connection, or `undefined` to refuse clients. */
+  onClient(connection: Connection): ConnectionHandler | undefined;
+}
+
+/** The reason why a member refuses a peer or a client. */
+export interface PeerRefusal {
+  readonly code:
+    | "RAFT_WRONG_CLUSTER"
+    | "RAFT_WRONG_NODE"
+    | "RAFT_WRONG_STATE_MACHINE"
+    | "RAFT_HANDSHAKE_REFUSED"
+    /** The peer was removed from the cluster. */
+    | "RAFT_REMOVED"
+    /** Another process with the id of the peer is running, so one of them has a copy of the data. The peer stops. */
+    | "RAFT_COPIED_DATA"
+    /** The member has its maximum number of clients. The client may try again later. */
+    | "RAFT_OVERLOADED";
+  readonly reason: string;
+}
+
+/** The data and services that a node passes to its transport. The id is known once the storage is open. */
+export interface TransportContext {
+  /** The name of the cluster. Members and clients that expect another one are refused. */
+  readonly clusterId: string;
+  readonly name: string;
+  readonly nodeId: NodeId;
+  /** The address of this member. The transport listens here, unless its own options say otherwise. */
+  readonly address: string;
+  readonly clock: Clock;
+  /** Returns a number from 0 to below 1. */
+  readonly random: () => number;
+  readonly logger: Logger;
+}
+
+/**
+ * Carries messages between the members of a cluster, without guaranteed delivery, and accepts connections of clients on the
+ * same port.
+ *
+ * A transport may lose, delay, duplicate and reorder messages; the core tolerates all of that. It must not change or invent
+ * messages, and must deliver them only to the member in `to`. It must also validate what it delivers: every field has the
+ * right type and range, as checked by `decodeMessage` of `quorate/raft`, and `from` is the member that was
+ * authenticated for the connection.
+ */
+export interface Transport {
+  /**
+   * Starts listening. Rejects with `RAFT_ADDRESS_IN_USE` if the address is taken. If this rejects, it has opened nothing,
+   * and the node does not call `close`, because another node may be using this transport.
+   */
+  start(context: TransportContext, handler: TransportHandler): Promise<void>;
+  /**
+   * Replaces the list of peers: connects to new ones, disconnects those that are no longer in it, and uses changed addresses
+   * for the next attempt to connect. The list never contains this member, but it can contain another store of the same name.
+   */
+  setPeers(peers: readonly Peer[]): void;
+  /**
+   * Sends a message. Never throws or blocks: a message that cannot be queued is lost, as on any network, and so is a message
+   * to this member itself.
+   *
+   * The message reaches only the store in `to`, never another store of the same name. If `to` is only a name, it reaches the
+   * peer of this name in the list.
+   *
+   * Must be able to carry 8 MiB of entries in one message, whatever their number, or 128 KiB of a snapshot. Must also reach
+   * a peer that is not in the list if that peer has connected to this member: the peer may be part of a configuration that
+   * this member has not received yet, and needs responses to send it.
+   */
+  send(message: PeerMessage): void;
+  /**
+   * Asks the member at `address` who it is, without admitting it. Rejects with `RAFT_CONNECTION_LOST` if no member answers, with
+   * the code of a refusal, with `RAFT_ABORTED`, or with `RAFT_STOPPED` if this transport is not running.
+   */
+  identify(address: string, signal: AbortSignal): Promise<PeerIdentity>;
+  /**
+   * Connects to the peer `name` on behalf of a client of this member. The peer gets the connection through `onClient`, with the `caller` of
+   * `client` and without `relayTo`. It must accept such a connection only from a member. Rejects like `ClientLink.connect`.
+   */
+  relay(
+    client: Connection,
+    name: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+  ): Promise<Connection>;
+  /** Stops listening and closes all connections. After this call, no message is delivered. Idempotent. */
+  close(): Promise<void>;
+}

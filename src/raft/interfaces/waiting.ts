@@ -1,0 +1,99 @@
+/** Queries that wait for a change of the state. Nothing of this is replicated, so no result of a command may depend on it. */
+
+/** Continues a query that waits. The node answers it with the result of `answer`, or else calls `query` again. */
+type Wake = (answer: (() => unknown) | undefined) => void;
+
+/**
+ * The result of a query that has no answer yet. The query then takes up no place of other reads, and lasts until the state machine
+ * wakes it or the caller gives up. Most state machines get their `Wait` from a `Notifier`. Each one belongs to a single query.
+ */
+export class Wait {
+  readonly #onCancel: () => void;
+  #listener: Wake | undefined;
+  /** The argument of a `wake` that came before the node has seen this object. */
+  #early: { readonly answer: (() => unknown) | undefined } | undefined;
+  #isOver = false;
+
+  /** `onCancel` is called if the query ends without a `wake`: its caller has given up or is gone, or the node stops. */
+  constructor(onCancel: () => void) {
+    this.#onCancel = onCancel;
+  }
+
+  /**
+   * Makes the node call `query` again, as soon as no `apply` is running. With `answer`, it calls this function instead, so that
+   * many queries can share one answer. Only the first call has an effect.
+   */
+  wake(answer?: () => unknown): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    if (this.#listener === undefined) this.#early = { answer };
+    else this.#listener(answer);
+  }
+
+  /**
+   * For the node: sets the function that `wake` calls.
+   *
+   * @internal
+   */
+  listen(listener: Wake): void {
+    this.#listener = listener;
+    if (this.#early !== undefined) listener(this.#early.answer);
+  }
+
+  /** Ends the wait. Call it if `query` does not return this object after all. Has no effect after `wake`. */
+  cancel(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#onCancel();
+  }
+}
+
+/**
+ * Returns the result of a query that the node must repeat as soon as no `apply` is running.
+ *
+ * @internal
+ */
+export function repeated(): Wait {
+  const wait = new Wait(() => undefined);
+  wait.wake();
+  return wait;
+}
+
+/**
+ * Lets the queries of a state machine wait for changes. A subject is any text that names a change.
+ *
+ * ```ts
+ * apply(commands) { ...; this.notifier.notify(`inbox/${user}`); ... }
+ * query(user) { return this.inboxes.get(user) ?? this.notifier.wait(`inbox/${user}`); }
+ * ```
+ *
+ * After `restore`, the node repeats all queries that wait, so `restore` need not notify any subject.
+ */
+export class Notifier {
+  readonly #waits = new Map<string, Set<Wait>>();
+
+  /** Returns the result for a query that waits until `subject` is notified. The query is then repeated, and may wait again. */
+  wait(subject: string): Wait {
+    const waits = this.#waits.get(subject) ?? new Set();
+    this.#waits.set(subject, waits);
+    const wait = new Wait(() => {
+      waits.delete(wait);
+      if (waits.size === 0) this.#waits.delete(subject);
+    });
+    waits.add(wait);
+    return wait;
+  }
+
+  /** Repeats the queries that wait for `subject`, after the current `apply`. */
+  notify(subject: string): void {
+    const waits = this.#waits.size === 0 ? undefined : this.#waits.get(subject);
+    if (waits === undefined) return;
+    this.#waits.delete(subject);
+    for (const wait of waits) wait.wake();
+  }
+
+  /** Returns the number of queries that wait for `subject` on this member. It drops as soon as a caller gives up or disconnects. */
+  count(subject: string): number {
+    return this.#waits.get(subject)?.size ?? 0;
+  }
+}

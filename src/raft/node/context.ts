@@ -1,0 +1,24 @@
+/** Settings and services that all parts of a node share. */
+
+import type { Message } from "../core/message.ts";
+import type { Input } from "../core/ready.ts";
+import type { NodeId } from "../core/types.ts";
+import type { PeerIdentity } from "../interfaces/transport.ts";
+import type { Settings } from "./options.ts";
+import type { Space } from "./disk-space.ts";
+
+export interface NodeContext extends Settings {
+  readonly space: Space;
+  /** Queues a report of the node itself for the core's next turn. */
+  readonly report: (input: Input) => void;
+  /** Queues a peer's message for the core's next turn, unless too many wait. */
+  readonly deliver: (message: Message) => void;
+  /** Notes what another member says about itself, and connects to it. */
+  readonly onPeer: (peer: PeerIdentity) => void;
+  /** Returns the address that another member has given for itself, if it has. */
+  readonly announcedAddress: (id: NodeId) => string | undefined;
+  /** Returns whether the state of this member is wrong, or is being repaired. Other members get it only if an operator says so. */
+  readonly isSuspended: () => boolean;
+  /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */
+  readonly track: (task: Promise<unknown>) => void;
+}

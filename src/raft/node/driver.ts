@@ -1,0 +1,625 @@
+/**
+ * The turn loop. It owns the core: nothing else calls it or changes its state.
+ *
+ * ```
+ *   propose --+                    +------------------+ messages ----> transport.send
+ *   message --+-> queue -> turn -> | core             | write -------> storage.write ---+
+ *   time -----+     ^              | pure, synchronous| apply -------> state machine ---+
+ *   read -----+     |              +------------------+                                 |
+ *                   +-------------------- persisted, applied --------------------------+
+ * ```
+ *
+ * A turn passes all queued inputs to the core, then carries out the effects: it sends messages, starts a write, and applies
+ * what is committed after both. Turns continue while a write is running, so heartbeats, votes and reads never wait for the
+ * disk. Commands that arrive in the meantime become the next write.
+ *
+ * A turn starts after the other events of the same loop iteration, so that it can handle them together. After a finished
+ * write it starts at once.
+ */
+
+import type { Message } from "../core/message.ts";
+import { Raft } from "../core/raft.ts";
+import type { ApplyTask, ChangeAnswer, Input, ReadEntries, Ready } from "../core/ready.ts";
+import { configurationOf } from "../core/state.ts";
+import type { Leadership } from "../core/state.ts";
+import { maySucceed } from "../core/transfer.ts";
+import type { LogIndex, NodeId, Write } from "../core/types.ts";
+import { RaftError, rejection } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
+import type { Timer } from "../interfaces/clock.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { OpenedStorage } from "../interfaces/storage.ts";
+import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
+import type { Repaired } from "../interfaces/verification.ts";
+import { Inbox } from "./inbox.ts";
+import { Applier, storedEntries } from "./applier.ts";
+import type { ApplyResult } from "./applier.ts";
+import { BackupChunks } from "./snapshots/chunks.ts";
+import type { NodeContext } from "./context.ts";
+import { storageError } from "./failures.ts";
+import { Founder } from "./members/founding.ts";
+import { Members } from "./members/members.ts";
+import type { Settings } from "./options.ts";
+import { Proposals, refusalError } from "./proposals.ts";
+import { NO_QUERY, Reads } from "./reads.ts";
+import type { Consistency, Read } from "./reads.ts";
+import { Snapshots } from "./snapshots/snapshots.ts";
+import { Space } from "./disk-space.ts";
+import { Repair } from "./verification/repair.ts";
+import { verdictFor } from "./verification/verdict.ts";
+import { Verifier } from "./verification/verifier.ts";
+import { WallClocks } from "./wall-clocks.ts";
+
+/** The data that a member has found at its start. */
+export interface OpenedMember extends OpenedStorage {
+  /** Log index of the state that a durable state machine has found, or 0. */
+  readonly stateIndex: LogIndex;
+}
+
+export interface DriverHooks {
+  /** Called after each turn and each `apply`, with the start of the turn. The state does not change at any other time. */
+  readonly onTurn: (startedAt: number) => void;
+  /** Called with an error that must stop the node. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+/**
+ * Maximum time in milliseconds for which proposals and reads wait after the leader was lost. An election is usually over by then, so they
+ * succeed or name the new leader. It is short because this member may be cut off from a cluster that works.
+ */
+const ELECTION_WAIT_MS = 250;
+
+export class Driver<Result, Query, Answer> {
+  readonly raft: Raft;
+  readonly members: Members;
+  readonly space: Space;
+  readonly clocks: WallClocks;
+  readonly proposals: Proposals<Result>;
+  readonly verifier: Verifier;
+  /** Number of turns so far. An input that is reported now is handled by the next turn. */
+  turns = 0;
+  readonly #settings: Settings<Result, Query, Answer>;
+  readonly #hooks: DriverHooks;
+  readonly #inbox: Inbox;
+  readonly #applier: Applier<Result>;
+  readonly #founder: Founder;
+  readonly #snapshots: Snapshots;
+  readonly #reads: Reads<Query, Answer>;
+  readonly #context: NodeContext;
+  #repair: Repair | undefined;
+  /** When this member has last tried to hand over, because its state is wrong. */
+  #resignedAt = -Infinity;
+  /** The last backup. */
+  #backup: BackupChunks | undefined;
+  /** Whether the next backup waits for its read. */
+  #isBackupDue = false;
+  /** Number of running asynchronous tasks. */
+  #tasks = 0;
+  #onIdle: (() => void) | undefined;
+  /** Sequence number of the last write that was reported as durable. */
+  #persisted = 0;
+  #applying = false;
+  #turnDue = false;
+  #inTurn = false;
+  #stopReason: RaftError | undefined;
+  #timer: Timer | undefined;
+  #timerAt = Infinity;
+  #wasLeader = false;
+  /** Time until which calls wait for an election. `undefined` while a leader is known. */
+  #electionWaitEnd: number | undefined = -Infinity;
+  /** The callbacks of the requests that the next turn answers, in the same order. */
+  readonly #onChangeAnswers: ((answer: ChangeAnswer) => void)[] = [];
+
+  constructor(
+    settings: Settings<Result, Query, Answer>,
+    { state: stored, founding, stateIndex }: OpenedMember,
+    hooks: DriverHooks,
+  ) {
+    const { address, clock, formatVersion, raft, limits, stateMachine, storage } = settings;
+    this.#settings = settings;
+    this.#hooks = hooks;
+    this.raft = Raft.open(raft, stored, clock.now());
+    this.#inbox = new Inbox(limits);
+    this.space = new Space(settings);
+    this.clocks = new WallClocks(settings, this.raft.state);
+    this.#applier = new Applier({
+      machine: stateMachine,
+      storage,
+      maxBytes: raft.maxApplyBytes,
+      index: stateIndex,
+      receiveState: (minIndex) => this.#snapshots.receiveState(minIndex, this.raft.state),
+      pause: () => this.#snapshots.pause,
+      hasRoomToRestore: () => this.#snapshots.hasRoomToRestore,
+      awaitedIndex: () => this.verifier.awaitedIndex,
+      onReplaced: () => this.verifier.onReplaced(),
+    });
+    this.proposals = new Proposals(
+      limits,
+      (command) => settings.stateMachine.writesIn?.(command) ?? 1,
+    );
+    this.#reads = new Reads(stateMachine, limits.maxReads, {
+      onDamage: hooks.onFailure,
+      agreedTime: this.clocks.timeForReads,
+      // The reads are answered after each `apply` anyway.
+      onWake: () => void (this.#applying || this.#wantTurn()),
+    });
+    const context: NodeContext = {
+      ...settings,
+      space: this.space,
+      report: (input) => this.report(input),
+      deliver: (message) => this.#deliver(message),
+      onPeer: (peer) => this.onPeer(peer),
+      announcedAddress: (id) => this.members.announcedAddress(id),
+      isSuspended: () => this.#suspension !== undefined,
+      track: (task) => this.#track(task),
+    };
+    // A member that has joined a cluster has no list, but knows its own address.
+    const addresses = new Map(settings.addresses).set(settings.name, address);
+    const self = { id: raft.id, address, formatVersion };
+    this.members = new Members(self, addresses, raft.electionTimeoutMs);
+    this.#founder = new Founder(context, founding);
+    this.#snapshots = new Snapshots(context, stored.snapshot);
+    this.#context = context;
+    this.verifier = new Verifier(context, {
+      state: this.raft.state,
+      stateIndex: () => this.#applier.index,
+      introductionOf: (id) => this.members.introductionOf(id),
+      wantTurn: () => this.#wantTurn(),
+    });
+  }
+
+  /** The leader and its address, if known. */
+  get leaderHint(): LeaderHint | undefined {
+    const { state } = this.raft;
+    return this.members.hint(state.leader, configurationOf(state));
+  }
+
+  /** Explains what this member waits for if it has no cluster yet, or if its state is lost or wrong. */
+  get waitingFor(): string | undefined {
+    return this.#founder.waitingFor ?? this.#suspension ?? this.#snapshots.waitingFor;
+  }
+
+  get #suspension(): string | undefined {
+    return this.#repair?.waitingFor ?? this.verifier.quarantine;
+  }
+
+  /** The error of calls to a member that has stopped, has no cluster yet, or has lost its state. Clients then ask another one. */
+  get unavailableError(): RaftError | undefined {
+    if (this.#isStopped) return this.stoppedError;
+    const { waitingFor: why } = this;
+    if (configurationOf(this.raft.state).voters.length > 0) {
+      if (why === undefined) return undefined;
+      // A client that reaches only this member needs the name of the leader to be passed on.
+      const isNamed = this.#suspension !== undefined && this.raft.state.role !== "leader";
+      return rejection("RAFT_NOT_LEADER", why, { leader: isNamed ? this.leaderHint : undefined });
+    }
+    const text = `this member does not belong to a cluster yet: ${why ?? "it has just started"}`;
+    return rejection("RAFT_NOT_ADMITTED", text);
+  }
+
+  /** The error of calls that only a leader accepts. `undefined` on the leader. */
+  get notLeaderError(): RaftError | undefined {
+    const refusal = this.unavailableError;
+    if (refusal !== undefined || this.raft.state.role === "leader") return refusal;
+    return refusalError("not leader", this.leaderHint);
+  }
+
+  /** The error of calls to a stopped node. `undefined` while it runs. */
+  get stoppedError(): RaftError | undefined {
+    if (this.#stopReason === undefined) return undefined;
+    const { code, message } = this.#stopReason;
+    if (code === "RAFT_STOPPED") return rejection(code, "this node has stopped");
+    const text = `this node has stopped: ${code}: ${message}`;
+    return rejection("RAFT_STOPPED", text, { cause: this.#stopReason });
+  }
+
+  /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
+  submit(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): number {
+    const ticket =
+      this.unavailableError ??
+      this.space.refusalOf(command) ??
+      this.proposals.add(command, handler, requestId);
+    if (typeof ticket === "number") {
+      this.#wantTurn();
+      return ticket;
+    }
+    handler.failed(requestId, ticket);
+    return -1;
+  }
+
+  submitRead(read: Read<Query, Answer>, consistency: Consistency): void {
+    const refusal = this.unavailableError ?? this.#reads.add(read, consistency);
+    if (refusal === undefined) this.#wantTurn();
+    else read.handler.failed(read.requestId, refusal);
+  }
+
+  /** Captures the state for a backup. There is only one at a time, because a captured state takes up memory. */
+  capture(): Promise<CapturedState> {
+    return new Promise((resolve, reject) => {
+      if (this.#isBackupDue || this.#backup?.hasEnded === false)
+        throw rejection("RAFT_OVERLOADED", "this member already has a backup in progress");
+      this.#isBackupDue = true;
+      // A read without a query completes while the state machine is current and idle.
+      const completed = (_: number, index: LogIndex): void => {
+        const { stateMachine, stateMachineName } = this.#settings;
+        const chunks = new BackupChunks(stateMachine);
+        this.#backup = chunks;
+        this.#isBackupDue = false;
+        const { currentTerm: term } = this.raft.state;
+        const time = this.#snapshots.appliedTime;
+        resolve({ stateMachine: stateMachineName, index, term, time, chunks });
+      };
+      const failed = (_: number, error: RaftError): void => {
+        this.#isBackupDue = false;
+        reject(error);
+      };
+      const read = { query: NO_QUERY, handler: { completed, failed }, requestId: 0 } as const;
+      this.submitRead(read, "linearizable");
+    });
+  }
+
+  /** Implements `RaftNode.repair`. */
+  repair(from: readonly string[] | undefined): Promise<Repaired> {
+    if (this.#repair !== undefined) return this.#repair.join(from);
+    const refusal =
+      this.verifier.quarantine === undefined ? this.unavailableError : this.stoppedError;
+    if (refusal !== undefined) throw refusal;
+    const host = {
+      state: this.raft.state,
+      applier: this.#applier,
+      snapshots: this.#snapshots,
+      onRestoring: () => {
+        this.#snapshots.onReplacing();
+        this.#onRestoring();
+      },
+      onEnd: () => {
+        this.#repair = undefined;
+        this.proposals.onRestored(this.#applier.index);
+        this.#wantTurn();
+      },
+    };
+    this.#repair = new Repair(this.#context, host, from, this.verifier.last);
+    this.#wantTurn();
+    return this.#repair.result;
+  }
+
+  /** Handles a peer's message. It is dropped if too many wait already; Raft tolerates lost messages. */
+  receive(message: PeerMessage): void {
+    if (this.#isStopped) return;
+    if (message.type === "Founding") return this.#founder.receive(message);
+    // A message for another store of the same name can arrive after this member has lost its disk.
+    if (message.to !== this.#settings.raft.id || !this.#founder.allows(message)) return;
+    switch (message.type) {
+      case "SnapshotChunk":
+        this.onProgress(message.from);
+        return this.#snapshots.onChunk(message, this.raft.state);
+      case "SnapshotChunkResponse":
+        return this.#snapshots.onChunkResponse(message);
+      case "StateRequest":
+      case "RepairRequest":
+        this.#snapshots.onStateRequest(message, this.raft.state);
+        return this.#wantTurn();
+      case "SpaceReport":
+        return this.space.onReport(message, this.raft.state);
+      case "ClockQuestion":
+        return this.clocks.onQuestion(message);
+      case "ClockReport":
+        if (this.clocks.isAwaited) this.#wantTurn();
+        return this.clocks.onReport(message);
+      case "ChecksumRequest":
+      case "ChecksumReport":
+      case "Verdict":
+        return this.verifier.receive(message);
+      case "AppendEntries":
+        return this.space.canAppend(message.entries) ? this.#deliver(message) : undefined;
+      case "InstallSnapshot":
+        // Only this member's `SnapshotReceiver` creates these, after the last chunk.
+        return undefined;
+      default:
+        return this.#deliver(message);
+    }
+  }
+
+  /** Notes that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */
+  onProgress(from: NodeId): void {
+    if (from === this.raft.state.leader) this.#inbox.onProgress(from);
+  }
+
+  /** Notes what a peer has announced. */
+  onPeer(peer: PeerIdentity): void {
+    this.verifier.checks.onPeer();
+    // The next turn tells the transport, which may be in the middle of a handshake now.
+    if (this.members.announce(peer, configurationOf(this.raft.state))) this.#wantTurn();
+  }
+
+  /** Notes that the peer of this name refuses this member. */
+  onRefused(name: string, reason: string): void {
+    this.#founder.onRefused(name, reason);
+  }
+
+  /** Queues an input of the node itself. It is never refused. */
+  report(input: Input): void {
+    if (this.#isStopped) return;
+    this.#inbox.report(input);
+    // Clients have already waited for the disk, so the next turn does not wait for other inputs.
+    if (input.type === "persisted") this.#wantTurn((turn) => this.#settings.clock.soon(turn));
+    else this.#wantTurn();
+  }
+
+  /** Queues a request for other members. `onAnswer` gets the answer of the core in the next turn. */
+  requestChange(
+    input: Input & { type: "changeMembers" | "cancelChange" },
+    onAnswer: (answer: ChangeAnswer) => void,
+  ): void {
+    this.#onChangeAnswers.push(onAnswer);
+    this.report(input);
+  }
+
+  /** Starts the first turn, which applies committed entries and sets the first timer. */
+  start(): void {
+    this.#wantTurn();
+  }
+
+  /** Ends the loop and rejects all waiting calls: at once, or at the end of the current turn. */
+  stop(reason: RaftError): void {
+    this.#stopReason = reason;
+    if (!this.#inTurn) this.#end(reason);
+  }
+
+  /** Resolves when no task is running. Call it after `stop`. */
+  async idle(): Promise<void> {
+    if (this.#tasks > 0) await new Promise<void>((resolve) => (this.#onIdle = resolve));
+  }
+
+  get #isStopped(): boolean {
+    return this.#stopReason !== undefined;
+  }
+
+  #end({ code, message, cause }: RaftError): void {
+    this.#timer?.cancel();
+    this.#applier.stop();
+    this.#founder.stop();
+    this.#snapshots.stop();
+    this.#backup?.interrupt();
+    const rejected = rejection(code, message, { cause });
+    const unknown = new RaftError(code, message, { cause, outcome: "unknown" });
+    this.proposals.failAll(rejected, unknown);
+    this.#reads.failAll(rejected);
+    this.verifier.stop(rejected);
+    this.#repair?.stop(unknown);
+  }
+
+  /** Queues a message for the core, unless too many wait. */
+  #deliver(message: Message): void {
+    if (this.#inbox.receive(message)) this.#wantTurn();
+  }
+
+  /** Schedules one turn for all inputs until then. */
+  #wantTurn(when: (turn: () => void) => void = (turn) => this.#settings.clock.defer(turn)): void {
+    if (this.#turnDue) return;
+    this.#turnDue = true;
+    when(() => {
+      this.#turnDue = false;
+      this.#undisturbed(() => this.#turn());
+    });
+  }
+
+  /**
+   * Runs `action`, unless the node has stopped. The action calls code of users. If that code stops the node, the stop waits
+   * until the action is done.
+   */
+  #undisturbed(action: () => void): void {
+    if (this.#isStopped) return;
+    this.#inTurn = true;
+    try {
+      action();
+    } catch (error) {
+      this.#hooks.onFailure(error);
+    } finally {
+      this.#inTurn = false;
+      if (this.#stopReason !== undefined) this.#end(this.#stopReason);
+    }
+  }
+
+  #turn(): void {
+    this.turns += 1;
+    const { raft } = this;
+    // Read after all inputs of this turn have arrived: a lease that expired during a pause answers no read.
+    const now = this.#settings.clock.now();
+    for (const input of this.#inbox.take()) raft.step(now, input);
+    this.clocks.onTurn();
+    // The commands that a leader has accepted are meant for its term, so they do not wait for the next one.
+    if (this.#wasLeader || now >= this.#noteLeader(now)) this.#passCalls(now);
+    if (now >= raft.deadline) raft.step(now, { type: "tick" });
+
+    const ready = raft.takeReady();
+    for (const proposed of ready.proposed)
+      this.proposals.onProposed(proposed, () => this.leaderHint);
+    const onChangeAnswers = this.#onChangeAnswers.splice(0);
+    for (const [at, answer] of ready.changes.entries()) onChangeAnswers[at]?.(answer);
+    this.#observe(now);
+    this.#carryOut(ready);
+    this.#snapshots.settle(raft.state);
+    this.space.onTurn(raft.state, this.#snapshots.isReceiving(raft.state));
+    if (this.#isIdle) this.#snapshots.onTime(this.#applier.index, raft.state);
+    this.verifier.onTurn();
+    this.#armTimer(now);
+    this.#hooks.onTurn(now);
+  }
+
+  /** Notes whether a leader is known. Returns the time until which calls wait for one. */
+  #noteLeader(now: number): number {
+    if (this.raft.state.leader !== undefined) this.#electionWaitEnd = undefined;
+    else this.#electionWaitEnd ??= now + ELECTION_WAIT_MS;
+    return this.#electionWaitEnd ?? -Infinity;
+  }
+
+  /** Passes the queued proposals and reads to the core. */
+  #passCalls(now: number): void {
+    const commands = this.clocks.isAwaited ? [] : this.#stamped(this.proposals.take());
+    if (commands.length > 0) this.raft.step(now, { type: "propose", commands });
+    for (const consistency of ["linearizable", "lease"] as const) {
+      const input = this.#reads.take(consistency);
+      if (input !== undefined) this.raft.step(now, input);
+    }
+  }
+
+  /** Lets the state machine add the wall time to commands. */
+  #stamped(commands: readonly Uint8Array[]): readonly Uint8Array[] {
+    const { leadership, currentTerm } = this.raft.state;
+    if (commands.length === 0 || leadership === undefined) return commands;
+    const { stateMachine, limits } = this.#settings;
+    const stamp = stateMachine.stamper?.(currentTerm, this.clocks.originOf(leadership));
+    if (stamp === undefined) return commands;
+    return commands.map((command) => {
+      const stamped = stamp(command);
+      return stamped.length > limits.maxCommandBytes ? command : stamped;
+    });
+  }
+
+  #carryOut(ready: Ready): void {
+    for (const message of ready.messages) this.#settings.transport.send(message);
+    if (ready.write !== undefined) this.#track(this.#write(ready.write));
+    for (const outcome of ready.reads) this.#reads.onOutcome(outcome, () => this.leaderHint);
+    for (const request of ready.readEntries) this.#track(this.#readEntries(request));
+    for (const request of ready.sendSnapshots) this.#snapshots.send(request);
+    // Before the next `apply`, because an asynchronous state machine may never be idle under a steady load.
+    if (ready.apply?.type !== "restore") this.#useIdleMachine();
+    if (ready.apply !== undefined) this.#apply(ready.apply);
+  }
+
+  /** A failed write stops the node and is never retried, because it is unknown what reached the disk. */
+  async #write(write: Write): Promise<void> {
+    const { sequence, snapshot } = write;
+    if (snapshot !== undefined) this.#snapshots.onSwitching(snapshot.id);
+    await this.#settings.storage.write(write);
+    if (snapshot !== undefined) this.#snapshots.onSwitched(snapshot.id);
+    // Writes are durable in order, but a storage that merges them may resolve them in any order.
+    if (sequence <= this.#persisted) return;
+    this.#persisted = sequence;
+    this.report({ type: "persisted", sequence });
+  }
+
+  /** Reads entries for a follower that is behind. */
+  async #readEntries(request: ReadEntries): Promise<void> {
+    const entries = await storedEntries(this.#settings.storage, request);
+    this.report({ type: "entriesRead", request, entries });
+  }
+
+  #apply(task: ApplyTask): void {
+    this.#applying = true;
+    if (task.type === "restore") {
+      this.#snapshots.onRestoring(task.snapshot.id);
+      this.#onRestoring();
+    }
+    // After the turn, so that its messages and its write do not wait for the state machine.
+    this.#settings.clock.soon(() => this.#undisturbed(() => this.#applyNow(task)));
+  }
+
+  #onRestoring(): void {
+    this.#backup?.interrupt();
+    this.verifier.onRestoring();
+  }
+
+  #applyNow(task: ApplyTask): void {
+    const result = this.#applier.run(task);
+    if (!(result instanceof Promise)) return this.#onAppliedAtOnce(result);
+    const reported = result.then((later) => {
+      this.#applying = false;
+      this.report({ type: "applied", index: later.index });
+      this.#undisturbed(() => this.#onApplied(later));
+    });
+    this.#track(reported);
+  }
+
+  /** Tells the core and the waiting calls at once. Another turn is only needed if there is more to apply. */
+  #onAppliedAtOnce(result: ApplyResult<Result>): void {
+    this.#applying = false;
+    const { state } = this.raft;
+    this.raft.step(state.now, { type: "applied", index: result.index });
+    if (Math.min(state.commitIndex, state.log.durableIndex) > state.lastApplied) this.#wantTurn();
+    this.#onApplied(result);
+    this.#useIdleMachine();
+    this.#hooks.onTurn(state.now);
+  }
+
+  #onApplied(result: ApplyResult<Result>): void {
+    if (result.type === "restored") {
+      this.#snapshots.onRestored(result.index, result.time);
+      this.#reads.onRestored();
+      return this.proposals.onRestored(this.#applier.index);
+    }
+    this.#snapshots.onApplied(result.entries, this.#applier.index, this.raft.state);
+    this.proposals.onApplied(result.entries, result.results);
+  }
+
+  get #isIdle(): boolean {
+    return !this.#applying && this.#repair?.hasBegun !== true;
+  }
+
+  /** Answers reads and captures the state, unless the state machine is busy. */
+  #useIdleMachine(): void {
+    const why = this.#suspension;
+    // Also ends the queries that wait, so that their clients move to other members.
+    if (why !== undefined) this.#reads.failAll(rejection("RAFT_NOT_LEADER", why));
+    if (!this.#isIdle) return;
+    if (this.#repair !== undefined) return this.#track(this.#repair.begin());
+    this.#reads.answer(this.#applier.index);
+    this.#snapshots.onIdle(this.#applier.index, this.raft.state);
+    this.verifier.onIdle(this.#applier.index);
+  }
+
+  /** Hands the leadership to the best voter whose state is not known to be wrong. */
+  #resign({ progress }: Leadership, now: number): void {
+    const { state } = this.raft;
+    if (now < this.#resignedAt + this.#settings.raft.electionTimeoutMs) return;
+    this.#resignedAt = now;
+    const [best] = [...progress.values()]
+      .filter(({ id }) => maySucceed(state, id) && !verdictFor(id, this.verifier.last)?.strikes)
+      .toSorted((a, b) => b.heardAt - a.heardAt);
+    this.report({ type: "transfer", target: best?.id });
+  }
+
+  /** Reacts to changes of the role and of the members. */
+  #observe(now: number): void {
+    const { state } = this.raft;
+    const isLeader = state.role === "leader";
+    if (this.#wasLeader && !isLeader)
+      this.proposals.onLeadershipEnded(now + this.#settings.raft.electionTimeoutMs);
+    if (!this.#wasLeader && isLeader) this.#applier.onElected(state.leadership?.firstIndex ?? 0);
+    this.#wasLeader = isLeader;
+    if (state.leadership !== undefined && this.#suspension !== undefined)
+      this.#resign(state.leadership, now);
+    this.proposals.onTime(now);
+    if (this.members.onTurn(state)) this.#settings.transport.setPeers(this.members.peers());
+    this.#founder.onTurn(state);
+  }
+
+  /** Sets the timer, but only if the new deadline is earlier. A turn that comes too early does no harm. */
+  #armTimer(now: number): void {
+    const waitEnd = this.#noteLeader(now);
+    const callsAt = Math.min(this.proposals.deadline, waitEnd > now ? waitEnd : Infinity);
+    const at = Math.min(this.raft.deadline, callsAt);
+    if (at >= this.#timerAt) return;
+    this.#timer?.cancel();
+    this.#timerAt = at;
+    this.#timer = this.#settings.clock.setTimer(Math.max(0, at - now), () => {
+      this.#timerAt = Infinity;
+      this.#wantTurn();
+    });
+  }
+
+  /** Makes `idle` wait for this task. Errors that are not a `RaftError` come from the storage. */
+  #track(task: Promise<unknown>): void {
+    this.#tasks += 1;
+    const end = (): void => {
+      this.#tasks -= 1;
+      if (this.#tasks === 0) this.#onIdle?.();
+    };
+    task.then(end, (error: unknown) => {
+      this.#hooks.onFailure(storageError(error));
+      end();
+    });
+  }
+}

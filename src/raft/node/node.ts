@@ -1,0 +1,642 @@
+/** `RaftNode`: one member of a Raft cluster. It connects the core to a storage, a transport, a clock and a state machine. */
+
+import { orReject } from "../util/promises.ts";
+import { EventEmitter } from "node:events";
+import type { RaftState } from "../core/state.ts";
+import type { LogIndex, StoredState } from "../core/types.ts";
+import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
+import { checkOptions, format, listOf, memberName, throwIfInvalid } from "../util/check-options.ts";
+import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
+import type { CapturedState, LedCluster, StateMachine } from "../interfaces/state-machine.ts";
+import type {
+  Connection,
+  ConnectionHandler,
+  PeerRefusal,
+  Transport,
+  TransportHandler,
+} from "../interfaces/transport.ts";
+import { idOf, introductionOf, refusalOf } from "./members/members.ts";
+import {
+  abortable,
+  Call,
+  callRules,
+  changeRules,
+  checkHandler,
+  CONSISTENCIES,
+  readRules,
+  Waiters,
+} from "./call.ts";
+import type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./call.ts";
+import type { OpenedMember } from "./driver.ts";
+import { diagnosticsOf, HealthLog, statusOf } from "./status.ts";
+import type { Diagnostics, NodeStatus } from "./status.ts";
+import { Driver } from "./driver.ts";
+import { Events } from "./events.ts";
+import type { RaftNodeEvents } from "./events.ts";
+import { applyError, fatalError } from "./failures.ts";
+import { Handover } from "./members/handover.ts";
+import { Membership, Removal, removedError } from "./members/membership.ts";
+import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import { settingsOf } from "./options.ts";
+import type { MemberOptions, Settings } from "./options.ts";
+import { NO_QUERY } from "./reads.ts";
+import type { Consistency } from "./reads.ts";
+import { TO_MEMBER } from "../interfaces/transport.ts";
+import type { Repaired, Verification } from "../interfaces/verification.ts";
+import { relay } from "./relay.ts";
+import { clusterTimeNow } from "../core/cluster-time.ts";
+
+/** Handles a client connection to this node. Returning `undefined` rejects the connection. */
+export type ClientService<Result, Query, Answer> = (
+  node: RaftNode<Result, Query, Answer>,
+  connection: Connection,
+) => ConnectionHandler | undefined;
+
+/** Options of `RaftNode.start`. */
+export interface NodeOptions<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+> extends MemberOptions<Result, Query, Answer> {
+  /** The state machine that the cluster replicates. */
+  readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
+  /** Handles client connections. Without it they are rejected. */
+  readonly onClient?: ClientService<Result, Query, Answer> | undefined;
+}
+
+/** Options of `RaftNode.repair`. */
+export interface RepairOptions extends NodeCallOptions {
+  /** The names of the members whose state may be taken. Default: the majority of the last check. */
+  readonly from?: readonly string[] | undefined;
+}
+
+/** The codes that `StateMachine.checkCommand` can choose. */
+const CODES_OF_CHECKS = ["RAFT_TOO_LARGE", "RAFT_FORBIDDEN", "RAFT_OVERLOADED"] as const;
+
+/** Replaces a transport that has failed to start. That one stays open, because another node may be using it. */
+const UNUSED_TRANSPORT: Pick<Transport, "close"> = { close: () => Promise.resolve() };
+
+/**
+ * One member of a cluster. It opens and closes its storage and its transport.
+ *
+ * ```ts
+ * const node = await RaftNode.start({ id: "n1", members, stateMachine, storage, transport });
+ * await node.waitForLeader();
+ * const { index, result } = await node.propose(command);
+ * await node.stop();
+ * ```
+ */
+export class RaftNode<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+>
+  extends EventEmitter<RaftNodeEvents>
+  implements AsyncDisposable
+{
+  readonly #settings: Settings<Result, Query, Answer>;
+  readonly #clients: ClientService<Result, Query, Answer> | undefined;
+  readonly #driver: Driver<Result, Query, Answer>;
+  readonly #waiters = new Waiters();
+  readonly #membership: Membership;
+  readonly #handover: Handover;
+  readonly #removal: Removal;
+  readonly #healthLog: HealthLog;
+  readonly #leaderTask: LeaderTaskCaller;
+  #stopping: Promise<void> | undefined;
+  #failure: RaftError | undefined;
+  #left: Promise<void> | undefined;
+  readonly #events: Events;
+
+  /**
+   * Opens the storage and starts the transport. Resolves before the cluster is founded: `waitForLeader` also waits for that.
+   * Rejects with `RAFT_INVALID_OPTION`, or with an error of `Storage.open` or `Transport.start`. In that case everything is
+   * closed again.
+   */
+  static async start<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+    options: NodeOptions<Result, Query, Answer, Command>,
+  ): Promise<RaftNode<Result, Query, Answer, Command>> {
+    const checked = settingsOf(options);
+    const { name, transport } = checked;
+    // If this rejects, do not close the transport: another node may be using it.
+    const opened = await openData(checked);
+    const nodeId = idOf(name, opened.storeId);
+    const settings = { ...checked, raft: { ...checked.raft, id: nodeId } };
+    let node: RaftNode<Result, Query, Answer, Command> | undefined;
+    try {
+      node = new RaftNode(settings, opened, options.onClient);
+      await transport.start({ ...settings, nodeId }, node.#transportHandler());
+    } catch (error) {
+      // The transport may have passed on messages of peers before it failed.
+      const reason = new RaftError("RAFT_STOPPED", "the start has failed");
+      await (node === undefined ? closeData(checked) : node.#end(reason, UNUSED_TRANSPORT));
+      throw error;
+    }
+    node.#driver.start();
+    return node;
+  }
+
+  private constructor(
+    settings: Settings<Result, Query, Answer>,
+    opened: OpenedMember,
+    clients: ClientService<Result, Query, Answer> | undefined,
+  ) {
+    super();
+    this.#settings = settings;
+    this.#clients = clients;
+    this.#driver = new Driver(settings, opened, {
+      onTurn: (startedAt) => this.#onTurn(startedAt),
+      onFailure: (error) => this.#fail(error),
+    });
+    this.#membership = new Membership(settings, this.#driver, this.#waiters);
+    this.#handover = new Handover(settings, this.#driver, this.#waiters);
+    this.#removal = new Removal(settings, this.#driver);
+    this.#healthLog = new HealthLog(settings.logger);
+    this.#leaderTask = new LeaderTaskCaller(settings, this.#driver);
+    this.#events = new Events(this, settings.clock, this.#driver);
+  }
+
+  /** Name of this member. */
+  get id(): string {
+    return this.#settings.name;
+  }
+
+  /**
+   * The logger of this member. It leaves out frequent repetitions of a line.
+   *
+   * @internal
+   */
+  get logger(): Logger {
+    return this.#settings.logger;
+  }
+
+  /** The error that stopped the node. `undefined` while it runs, and after `stop()`. */
+  get failure(): RaftError | undefined {
+    return this.#failure;
+  }
+
+  /**
+   * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied. In the first
+   * 250 ms after this member has lost its leader, the command waits for the election. So do reads that are not local.
+   *
+   * Rejects with a `RaftError`. If its `outcome` is `"rejected"`, the command has no effect, now or later: `RAFT_NOT_LEADER`,
+   * `RAFT_NOT_ADMITTED` if this member has no cluster yet, `RAFT_OVERLOADED`, `RAFT_TOO_LARGE`, `RAFT_NO_SPACE`, `RAFT_REPLACED`,
+   * `RAFT_STOPPED`, `RAFT_ABORTED`. If it is `"unknown"`, the command can still be applied: `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED`,
+   * `RAFT_STOPPED`. If the node stops because of an error, calls reject with the code of that error and either outcome.
+   */
+  propose(command: Command, options: NodeCallOptions = {}): Promise<Applied<Result>> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      let ticket = -1;
+      const { proposals } = this.#driver;
+      const call = new Call<Result>(options.signal, () => proposals.withdraw(ticket));
+      if (!call.isAborted) {
+        const copy = command instanceof Uint8Array ? new Uint8Array(command) : command;
+        ticket = this.#submit(copy, call, 0);
+      }
+      return call.promise.then(({ index, value }) => ({ index, result: value }));
+    });
+  }
+
+  /**
+   * Like `propose`, but passes the result to `handler` instead of a promise, and does not copy the command: do not change its
+   * bytes afterwards. Throws `RAFT_INVALID_OPTION` if the handler is invalid.
+   */
+  submit(command: Command, handler: CompletionHandler<Result>, requestId: number): void {
+    checkHandler(handler);
+    this.#submit(command, handler, requestId);
+  }
+
+  /**
+   * Like `submit`, for a payload that `apply` receives unchanged. `withClients` uses it for the commands of clients.
+   *
+   * @internal
+   */
+  submitEncoded(payload: Uint8Array, handler: CompletionHandler<unknown>, requestId: number): void {
+    checkHandler(handler);
+    this.#submit(payload, handler, requestId, true);
+  }
+
+  /**
+   * Passes a query to the state machine of this member and resolves with its answer. Every member answers: one that does not
+   * lead first asks the leader how current its state must be. Rejects with `RAFT_NOT_LEADER` if no leader confirms the read,
+   * for example during an election, `RAFT_QUERY_FAILED` if `query` throws, `RAFT_OVERLOADED`, `RAFT_ABORTED`, `RAFT_STOPPED`,
+   * or with the code of the error that stops the node. A query that waits for a change lasts until `signal` aborts.
+   */
+  read(...asked: ReadArguments<Query, NodeReadOptions>): Promise<Answered<Answer>> {
+    const [query, options = {}] = asked as [query: Query, options?: NodeReadOptions];
+    return orReject(() => {
+      checkOptions(options, readRules);
+      const call = new Call<Answer>(options.signal, () => true);
+      if (!call.isAborted) this.submitRead(query, call, 0, options.consistency);
+      return call.promise.then(({ index, value }) => ({ index, answer: value }));
+    });
+  }
+
+  /** Like `read`, but passes the answer to `handler`. Throws `RAFT_INVALID_OPTION` if the handler is invalid. */
+  submitRead(
+    query: Query,
+    handler: CompletionHandler<Answer>,
+    requestId: number,
+    consistency: Consistency = "linearizable",
+  ): void {
+    checkHandler(handler);
+    const read = { query, handler, requestId };
+    if (CONSISTENCIES.includes(consistency)) return this.#driver.submitRead(read, consistency);
+    const problem = readRules.consistency("consistency", consistency).join();
+    return handler.failed(requestId, rejection("RAFT_INVALID_OPTION", problem));
+  }
+
+  /**
+   * Like `submitRead`, but without a query: completes when this member has applied everything that is committed. It uses no lease,
+   * because the pings of clients would then delay every election.
+   *
+   * @internal
+   */
+  submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void {
+    checkHandler(handler);
+    this.#driver.submitRead({ query: NO_QUERY, handler, requestId }, "linearizable");
+  }
+
+  /**
+   * Captures the state for a backup, with every command that was acknowledged before the call. Its chunks can be read while
+   * later commands are applied. Rejects like `read`, or with `RAFT_OVERLOADED` if another backup is being read.
+   *
+   * @internal
+   */
+  capture(): Promise<CapturedState> {
+    return this.#driver.capture();
+  }
+
+  /** Whether `status().role` is "leader". It takes much less time. */
+  get isLeader(): boolean {
+    return this.#stopping === undefined && this.state.role === "leader";
+  }
+
+  /** Returns the current state of this member. */
+  status(): NodeStatus {
+    const status = statusOf(this.#driver, this.#settings);
+    if (this.#stopping === undefined) return status;
+    // A stopped node reports itself as a follower, so that leader-only jobs do not act on a stale status.
+    return { ...status, role: "follower", leader: undefined, leaderHint: undefined, peers: [] };
+  }
+
+  /** Describes this member for a bug report, without commands and without the state of the state machine. */
+  diagnostics(): Diagnostics {
+    return diagnosticsOf(this.#settings, this.status(), this.#events.past());
+  }
+
+  /**
+   * The complete state of the core, for checks and diagnosis. Do not change it, and do not keep it: each turn does.
+   *
+   * @internal
+   */
+  get state(): Readonly<RaftState> {
+    return this.#driver.raft.state;
+  }
+
+  /** Resolves when a leader is known. Waits without a limit; rejects with `RAFT_ABORTED` or `RAFT_STOPPED`. */
+  waitForLeader(options: NodeCallOptions = {}): Promise<LeaderHint> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      return this.#waiters.until(options.signal, () => this.#driver.leaderHint);
+    });
+  }
+
+  /**
+   * Resolves when this member belongs to a cluster and has applied everything that was committed when a leader answered its
+   * question. For readiness checks, and before the next member is restarted. Waits and rejects like `waitForLeader`.
+   */
+  ready(options: NodeCallOptions = {}): Promise<void> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      return this.#handover.ready(options.signal);
+    });
+  }
+
+  /** Resolves when this member has applied all entries up to `index`. Waits and rejects like `waitForLeader`. */
+  waitForApplied(index: LogIndex, options: NodeCallOptions = {}): Promise<LogIndex> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      // The promise would never settle.
+      if (!Number.isSafeInteger(index))
+        throwIfInvalid([`index must be an integer, not ${format(index)}`]);
+      return this.#waiters.until(options.signal, () => {
+        const { lastApplied } = this.state;
+        return lastApplied >= index ? lastApplied : undefined;
+      });
+    });
+  }
+
+  /**
+   * Adds and removes members. Resolves when the new configuration is committed: the data of removed members may then be deleted.
+   * To give a member a new disk, name it in both lists. Call it on the leader.
+   *
+   * A repeated call is carried out only once. A change that has begun goes on if the call ends early, also under a new leader.
+   * Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_CHANGE_PENDING`, `RAFT_CHANGE_UNSAFE`, `RAFT_WRONG_NODE`,
+   * `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE` if another member answers at an address, `RAFT_REPLACED` if the change is
+   * cancelled, and with the outcome `"unknown"` with `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` or `RAFT_STOPPED`.
+   */
+  changeMembers(change: MemberChange, options: NodeChangeOptions = {}): Promise<MembersChanged> {
+    return orReject(() => {
+      checkOptions(options, changeRules);
+      return this.#membership.change(change, options.repeated === true, options.signal);
+    });
+  }
+
+  /**
+   * Cancels the change of the members that is in progress. Resolves when the former members are committed again. Rejects like
+   * `changeMembers`, and with `RAFT_INVALID_OPTION` if there is no such change.
+   */
+  cancelMemberChange(options: NodeCallOptions = {}): Promise<MembersChanged> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      return this.#membership.cancel(options.signal);
+    });
+  }
+
+  /**
+   * Transfers the leadership to the voter `target` (thesis 3.10), or to the most up-to-date one. Resolves when another member
+   * leads. Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_STOPPED`, `RAFT_ABORTED`, or with `RAFT_TRANSFER_FAILED`
+   * if no voter takes over within two election timeouts. This member may then still lead.
+   */
+  transferLeadership(target?: string, options: NodeCallOptions = {}): Promise<void> {
+    return orReject(() => {
+      checkOptions(options, callRules);
+      return this.#handover.transfer(target, options.signal);
+    });
+  }
+
+  /**
+   * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile, and make the
+   * check take longer. The state machine needs the method `records`. Call it on the leader. Rejects with `RAFT_NOT_LEADER`, `RAFT_ABORTED` or
+   * `RAFT_STOPPED`.
+   */
+  verify(options: NodeCallOptions = {}): Promise<Verification> {
+    return orReject(async () => {
+      checkOptions(options, callRules);
+      await this.#waiters.admit(options.signal, this.#driver.notLeaderError);
+      return await abortable(
+        () => this.#driver.verifier.checks.verify(),
+        options.signal,
+        "rejected",
+      );
+    });
+  }
+
+  /**
+   * Replaces the state of this member by that of another one. Its log, its term and its vote stay, and `fileStorage` keeps a backup of the former
+   * state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is wrong.
+   *
+   * Rejects with `RAFT_INVALID_OPTION`, `RAFT_NO_SPACE`, `RAFT_STORAGE_FAILED`, or `RAFT_TIMEOUT` if no member sends its state. The state is then
+   * unchanged. Rejects with `RAFT_OVERLOADED` during a repair with another `from`. After `RAFT_ABORTED`, the repair goes on.
+   */
+  repair(options: RepairOptions = {}): Promise<Repaired> {
+    return orReject(() => {
+      checkOptions(options, { ...callRules, from: listOf("names", memberName) });
+      return abortable(() => this.#driver.repair(options.from), options.signal, "unknown");
+    });
+  }
+
+  /**
+   * Stops this member. A leader first hands over the leadership, which takes at most an election timeout. Then this rejects all
+   * waiting calls, waits for running writes and for a running `apply`, and closes the transport and the storage. Resolves when
+   * everything is closed. Calls after the first return the same promise.
+   */
+  stop(): Promise<void> {
+    const end = (): Promise<void> =>
+      this.#end(new RaftError("RAFT_STOPPED", "the node was stopped"));
+    this.#left ??= this.#handover.hasSuccessor ? this.#handover.leave().then(end) : end();
+    return this.#left;
+  }
+
+  /** Calls `stop`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
+  #submit(
+    command: Uint8Array,
+    handler: CompletionHandler<Result>,
+    requestId: number,
+    isEncoded = false,
+  ): number {
+    const { stateMachine } = this.#settings;
+    let payload = command;
+    try {
+      // `Proposals` refuses other types, which programs in plain JavaScript can pass.
+      if (command instanceof Uint8Array) {
+        if (!isEncoded) payload = stateMachine.encodeCommand?.(command) ?? command;
+        stateMachine.checkCommand?.(payload);
+      }
+    } catch (cause) {
+      const code = CODES_OF_CHECKS.find((each) => each === codeOf(cause)) ?? "RAFT_INVALID_COMMAND";
+      handler.failed(requestId, rejection(code, messageOf(cause), { cause }));
+      return -1;
+    }
+    return this.#driver.submit(payload, handler, requestId);
+  }
+
+  #fail(error: unknown): void {
+    if (this.#stopping !== undefined) return;
+    const failure = fatalError(error, this.id);
+    this.#failure = failure;
+    this.#settings.logger.error(`${this.id} stops: ${failure.code}: ${failure.message}`);
+    void this.#end(failure);
+  }
+
+  #end(
+    reason: RaftError,
+    transport: Pick<Transport, "close"> = this.#settings.transport,
+  ): Promise<void> {
+    if (this.#stopping !== undefined) return this.#stopping;
+    // Set before any call is rejected, because the caller may then call `stop` itself.
+    this.#stopping = Promise.resolve().then(() => this.#close(transport));
+    this.#driver.stop(reason);
+    this.#waiters.failAll(reason);
+    this.#events.onStop();
+    return this.#stopping;
+  }
+
+  /** Closes the transport, waits for running tasks, then closes the storage. */
+  async #close(transport: Pick<Transport, "close">): Promise<void> {
+    const { clock, logger } = this.#settings;
+    const report = (what: string) => (error: unknown) =>
+      logger.error(`closing the ${what}: ${messageOf(error)}`);
+    await transport.close().catch(report("transport"));
+    await this.#driver.idle();
+    await closeData(this.#settings).catch(report("storage"));
+    clock.defer(() => {
+      try {
+        if (this.#failure !== undefined) this.emit("error", this.#failure);
+      } finally {
+        this.emit("stopped", this.#failure);
+      }
+    });
+  }
+
+  #onTurn(startedAt: number): void {
+    this.#waiters.onTurn();
+    // The events of the stop are the last ones, even if the node stopped within this turn.
+    if (this.#stopping !== undefined) return;
+    this.#events.onTurn(startedAt);
+    this.#healthLog.onTurn(this.state);
+    const removal = this.#removal.onTurn();
+    if (removal !== undefined) return this.#fail(removal);
+    this.#leaderTask.onTurn();
+  }
+
+  #transportHandler(): TransportHandler {
+    return {
+      onMessage: (message) => this.#driver.receive(message),
+      onProgress: (from) => this.#driver.onProgress(from),
+      onPeerGone: (from) => this.#driver.report({ type: "peerGone", from }),
+      introduce: () => introductionOf(this.state, this.#settings),
+      admitPeer: (peer) => {
+        const refusal = refusalOf(this.state, introductionOf(this.state, this.#settings), peer);
+        if (refusal === undefined) this.#driver.onPeer(peer);
+        return refusal;
+      },
+      onRefused: (peer, refusal) => this.#onRefused(peer, refusal),
+      onClient: (connection) => this.#onClient(connection),
+    };
+  }
+
+  /** A client that asks for another leader than the present one is served here. It is then redirected, and may reach the new leader itself. */
+  #onClient(connection: Connection): ConnectionHandler | undefined {
+    const serve = (): ConnectionHandler | undefined => this.#clients?.(this, connection);
+    const { relayTo } = connection;
+    if (relayTo === undefined || this.#clients === undefined) return serve();
+    if (relayTo.startsWith(TO_MEMBER)) {
+      const name = relayTo.slice(TO_MEMBER.length);
+      return name === this.id ? serve() : relay(connection, name, serve, this.#settings);
+    }
+    const isFollower = relayTo === this.#driver.leaderHint?.id && relayTo !== this.id;
+    return isFollower ? relay(connection, relayTo, serve, this.#settings) : serve();
+  }
+
+  /**
+   * Stops this node only if it was removed, or if its original runs. Any other refusal is logged: the peer may be the wrong one, for example of another
+   * cluster at a reused address.
+   */
+  #onRefused(peer: string, { code, reason }: PeerRefusal): void {
+    if (code === "RAFT_REMOVED") {
+      return this.#fail(removedError(reason));
+    }
+    if (code === "RAFT_COPIED_DATA") return this.#fail(new RaftError(code, reason));
+    this.#driver.onRefused(peer, reason);
+    this.#settings.logger.error(`${peer} refuses ${this.id}: ${code}: ${reason}`);
+  }
+}
+
+type TaskDriver = Pick<
+  Driver<unknown, never, never>,
+  "raft" | "members" | "clocks" | "submit" | "waitingFor"
+>;
+
+/** Calls the option `whileLeading`, and proposes the commands that it returns. */
+class LeaderTaskCaller {
+  readonly #settings: Settings;
+  readonly #driver: TaskDriver;
+  /** When the function was last called. */
+  #calledAt = -Infinity;
+  #calledInTerm = 0;
+  /** Whether its last command has no result yet. */
+  #isWaiting = false;
+  /** If the command has failed, the function returns it again when it is still due. */
+  readonly #handler: CompletionHandler<unknown> = {
+    completed: () => void (this.#isWaiting = false),
+    failed: () => void (this.#isWaiting = false),
+  };
+
+  constructor(settings: Settings, driver: TaskDriver) {
+    this.#settings = settings;
+    this.#driver = driver;
+  }
+
+  /** Calls the function if it is due. A leader has at least one turn per heartbeat interval. */
+  onTurn(): void {
+    const { raft, members, clocks } = this.#driver;
+    const { leadership, lastApplied, now, currentTerm: term } = raft.state;
+    const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
+    const isDue =
+      term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
+    if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
+    // The state is wrong, or is being replaced.
+    if (this.#driver.waitingFor !== undefined) return;
+    this.#calledAt = now;
+    this.#calledInTerm = term;
+    const command = this.#call({
+      term,
+      time: clusterTimeNow(raft.state, leadership),
+      formatVersion: members.lowestFormatVersion(leadership),
+      wallTime: clocks.agreedTime(),
+      logger: this.#settings.logger,
+    });
+    if (command === undefined) return;
+    this.#isWaiting = true;
+    this.#driver.submit(command, this.#handler, 0);
+  }
+
+  #call(cluster: LedCluster): Uint8Array | undefined {
+    try {
+      const command: unknown = this.#settings.whileLeading(cluster);
+      if (command === undefined || command instanceof Uint8Array) return command;
+      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
+    } catch (cause) {
+      throw applyError("the function whileLeading has failed", cause);
+    }
+  }
+}
+
+type Data = Pick<Settings, "storage" | "stateMachine">;
+
+/** Opens the storage, and the state of a durable state machine. Nothing stays open if this rejects. */
+async function openData({
+  storage,
+  stateMachine,
+  clusterId,
+  name,
+  newStoreId,
+  stateMachineName,
+}: Data &
+  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
+  // If this rejects, do not close the storage: another node may be using it.
+  const opened = await storage.open({
+    clusterId,
+    name,
+    stateMachine: stateMachineName,
+    newStoreId,
+  });
+  if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
+  try {
+    const stateIndex = await stateMachine.durable.open(opened.storeId);
+    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex };
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+}
+
+/**
+ * Only committed commands are flushed, but the log may not know yet that they are committed. If it did not learn that from the
+ * state, a leader could have to wait for a follower that waits for a snapshot, which must not be older than the state.
+ */
+function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {
+  const { hardState } = state;
+  const commitIndex = Math.max(hardState.commitIndex, stateIndex);
+  return { ...state, hardState: { ...hardState, commitIndex } };
+}
+
+async function closeData({ storage, stateMachine }: Data): Promise<void> {
+  try {
+    await stateMachine.durable?.close();
+  } finally {
+    await storage.close();
+  }
+}

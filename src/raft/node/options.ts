@@ -1,0 +1,354 @@
+/** Options of a node: their types, defaults and checks. */
+
+import { defaultRaftOptions, validateRaftOptions } from "../core/options.ts";
+import type { RaftOptions } from "../core/options.ts";
+import { randomId, systemRandom } from "../util/random.ts";
+import {
+  anyFunction,
+  anything,
+  duplicatesIn,
+  format,
+  group,
+  hasMethods,
+  hostAndPort,
+  identifier,
+  integer,
+  isObject,
+  listOf,
+  memberName,
+  must,
+  oneOf,
+  spreadGroupsIn,
+  throwIfInvalid,
+  validateOptions,
+  withDefaults,
+} from "../util/check-options.ts";
+import type { Defaulted, Rules } from "../util/check-options.ts";
+import type { Storage } from "../interfaces/storage.ts";
+import type { Transport } from "../interfaces/transport.ts";
+import { clockMethods, systemClock } from "../interfaces/clock.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { silentLogger, throttled } from "../util/logging.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
+import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
+
+/**
+ * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log
+ * must also grow by four times its size before the next one. So snapshots are at most a fifth of all written bytes, whatever
+ * the size of the state (thesis 5.1.2).
+ */
+export interface SnapshotPolicy {
+  /** Take a snapshot after this number of entries. Minimum 1. Default 200,000. */
+  readonly everyEntries: number;
+  /** Or after this number of bytes of commands. Minimum 1. Default 64 MiB. */
+  readonly everyBytes: number;
+  /** Maximum number of entries to keep that the snapshot already covers. Minimum 0. Default 10,000. */
+  readonly keepEntries: number;
+  /** Maximum number of bytes of these entries. Minimum 0. Default 16 MiB. */
+  readonly keepBytes: number;
+}
+
+/**
+ * Maximum numbers of waiting calls and messages. Beyond them, calls reject with `RAFT_OVERLOADED` and messages are dropped. Each is a
+ * whole number of at least 1.
+ */
+export interface NodeLimits {
+  /** Number of commands without an answer. Default 65,536. */
+  readonly maxProposals: number;
+  /** Bytes of the commands that are not in the log yet. One command always fits. Default 64 MiB. */
+  readonly maxProposalBytes: number;
+  /** Number of reads without an answer. Clients that wait for a change of the key-value store do not count. Default 65,536. */
+  readonly maxReads: number;
+  /** Number of peers' messages that wait for a turn. Default 16,384. */
+  readonly maxMessages: number;
+  /** Bytes of the commands in these messages. One message always fits. Default 64 MiB. */
+  readonly maxMessageBytes: number;
+  /** Bytes of a single command. Longer ones reject with `RAFT_TOO_LARGE`. Maximum and default 8 MiB. */
+  readonly maxCommandBytes: number;
+}
+
+type Timing = "electionTimeoutMs" | "heartbeatIntervalMs";
+
+/** Options of the core that few programs need; see `RaftOptions`. */
+export type RaftTuning = Defaulted<Omit<RaftOptions, "id" | "seed" | Timing>>;
+
+/** Options of a member, without those for its clients. */
+export interface MemberOptions<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+> extends Defaulted<Pick<RaftOptions, Timing>> {
+  /** Name of this member, 1 to 64 characters without `/`. It is unique in the cluster. */
+  readonly id: string;
+  /**
+   * The first members of the cluster, including this one: the same list on every member. The cluster is founded when all of
+   * them are up and have empty storages. Later starts use the list for addresses only. Required, unless `join` is given.
+   */
+  readonly members?: readonly { readonly id: string; readonly address: string }[] | undefined;
+  /**
+   * Addresses of members of an existing cluster, `host:port`. This member then never founds a cluster: it waits until that
+   * cluster adds it. Not together with `members`.
+   */
+  readonly join?: readonly string[] | undefined;
+  /** `host:port` at which peers and clients reach this member. Required with `join`; otherwise `members` contains it. */
+  readonly address?: string | undefined;
+  /** Name of the cluster, 1 to 64 characters. Members refuse connections of other clusters. Default `"quorate"`. */
+  readonly clusterId?: string | undefined;
+  /** The state machine, new and empty. The node restores its state from the log. */
+  readonly stateMachine: StateMachine<Result, Query, Answer>;
+  /** Proposes commands that no client has sent. Called while this member leads. */
+  readonly whileLeading?: LeaderTask | undefined;
+  /** A new storage for this node, which opens and closes it. A storage can be opened only once. */
+  readonly storage: Storage;
+  /** A new transport for this node, which starts and closes it. A transport can be started only once. */
+  readonly transport: Transport;
+  /** When to take snapshots. Each value that is left out has its default. */
+  readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;
+  /**
+   * Time in milliseconds between two comparisons of the members' states, if the state machine has `records`. The first one begins after ten
+   * minutes at the latest. 0 turns them off. The value of the leader counts. Default: one day.
+   */
+  readonly verifyEveryMs?: number | undefined;
+  /** Bounds of the waiting calls and messages. Each value that is left out has its default. */
+  readonly limits?: Defaulted<NodeLimits> | undefined;
+  /** Default `defaultRaftOptions` of `quorate/core`, for each value. */
+  readonly tuning?: RaftTuning | undefined;
+  /**
+   * Logs what an operator should know, for example that a peer cannot be reached. The same line is logged at most
+   * three times a minute. By default nothing is logged.
+   */
+  readonly logger?: Logger | undefined;
+  /** Default `systemClock`. */
+  readonly clock?: Clock | undefined;
+  /** Returns a number from 0 to below 1, like `Math.random`. Used for election timeouts and unique ids. */
+  readonly random?: (() => number) | undefined;
+}
+
+/** All options with their defaults, checked. */
+export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
+  readonly raft: RaftOptions;
+  /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the store id. */
+  readonly name: string;
+  readonly address: string;
+  /** The addresses in the option `members`, by name. Empty if this member joins a cluster. */
+  readonly addresses: ReadonlyMap<string, string>;
+  /** The addresses in the option `join`. */
+  readonly join: readonly string[];
+  readonly clusterId: string;
+  readonly newStoreId: string;
+  readonly stateMachine: StateMachine<Result, Query, Answer>;
+  readonly stateMachineName: string;
+  /** The highest format version that the state machine supports. */
+  readonly formatVersion: number;
+  readonly whileLeading: LeaderTask;
+  readonly storage: Storage;
+  readonly transport: Transport;
+  readonly snapshot: SnapshotPolicy;
+  readonly verifyEveryMs: number;
+  readonly limits: NodeLimits;
+  readonly logger: Logger;
+  readonly clock: Clock;
+  readonly random: () => number;
+}
+
+const defaultSnapshotPolicy: SnapshotPolicy = {
+  everyEntries: 200_000,
+  everyBytes: 64 * 1024 * 1024,
+  keepEntries: 10_000,
+  keepBytes: 16 * 1024 * 1024,
+};
+
+/**
+ * Maximum size of one append. Every transport must be able to send it in one message (see `Transport`). A larger one would be
+ * lost each time, and the follower would never catch up.
+ */
+const CARRIED_BYTES = 8 * 1024 * 1024;
+
+export const defaultNodeLimits: NodeLimits = {
+  maxProposals: 65_536,
+  maxProposalBytes: 64 * 1024 * 1024,
+  maxReads: 65_536,
+  maxMessages: 16_384,
+  maxMessageBytes: 64 * 1024 * 1024,
+  maxCommandBytes: CARRIED_BYTES,
+};
+
+const count = integer(1);
+
+/** The names in `tuning`. `validateRaftOptions` checks the values, except for the limit of all transports. */
+const tuningRules: Rules = {
+  ...Object.fromEntries(
+    Object.keys(defaultRaftOptions)
+      .filter((name) => name !== "electionTimeoutMs" && name !== "heartbeatIntervalMs")
+      .map((name) => [name, anything]),
+  ),
+  maxAppendBytes: must(
+    `at most ${CARRIED_BYTES}, which every transport can carry`,
+    (value) => typeof value !== "number" || !(value > CARRIED_BYTES),
+  ),
+};
+
+const rules: Rules = {
+  id: memberName,
+  members: listOf("{ id, address }", (name, member) =>
+    isObject(member)
+      ? [...memberName(`${name}.id`, member.id), ...hostAndPort(`${name}.address`, member.address)]
+      : [`${name} must be { id, address }, not ${format(member)}`],
+  ),
+  join: listOf("addresses", hostAndPort),
+  address: hostAndPort,
+  clusterId: identifier,
+  stateMachine: (name, value) => [
+    ...hasMethods(...stateMachineMethods)(name, value),
+    ...(isObject(value) && value.name !== undefined ? identifier(`${name}.name`, value.name) : []),
+    ...(isObject(value) && value.formatVersion !== undefined
+      ? count(`${name}.formatVersion`, value.formatVersion)
+      : []),
+  ],
+  whileLeading: anyFunction,
+  storage: hasMethods(
+    "open",
+    "write",
+    "readEntries",
+    "stageChunk",
+    "readChunk",
+    "dropSnapshot",
+    "recordFounding",
+    "close",
+  ),
+  transport: hasMethods("start", "setPeers", "send", "identify", "relay", "close"),
+  clock: hasMethods(...clockMethods),
+  logger: hasMethods("info", "warn", "error"),
+  onClient: anyFunction,
+  random: anyFunction,
+  snapshot: group({
+    everyEntries: count,
+    everyBytes: count,
+    keepEntries: integer(0),
+    keepBytes: integer(0),
+  }),
+  limits: group({
+    maxProposals: count,
+    maxProposalBytes: count,
+    maxReads: count,
+    maxMessages: count,
+    maxMessageBytes: count,
+    maxCommandBytes: integer(1, CARRIED_BYTES),
+  }),
+  verifyEveryMs: integer(0),
+  electionTimeoutMs: anything,
+  heartbeatIntervalMs: anything,
+  tuning: group(tuningRules),
+};
+
+/** Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. */
+export function settingsOf<Result, Query, Answer>(
+  options: MemberOptions<Result, Query, Answer>,
+): Settings<Result, Query, Answer> {
+  const problems = validateOptions("", options, rules, [
+    "id",
+    "stateMachine",
+    "storage",
+    "transport",
+  ]);
+  if (!isObject(options)) throwIfInvalid(problems);
+  const { id, members = [], join = [], clusterId = "quorate" } = options;
+  const { logger = silentLogger, clock = systemClock } = options;
+  const { electionTimeoutMs, heartbeatIntervalMs, tuning } = options;
+  const random = typeof options.random === "function" ? options.random : systemRandom;
+  const raft: RaftOptions = {
+    ...withDefaults({ ...tuning, electionTimeoutMs, heartbeatIntervalMs }, defaultRaftOptions),
+    // The store id follows when the storage is open.
+    id: `${id}/`,
+    seed: Math.floor(random() * 2 ** 32),
+  };
+  // Each of these problems starts with the name of an option of the core.
+  const raftProblems = validateRaftOptions(raft).map((problem) =>
+    Object.hasOwn(tuningRules, problem.split(" ", 1).join()) ? `tuning.${problem}` : problem,
+  );
+  throwIfInvalid([
+    ...problems,
+    ...raftProblems,
+    ...validateMembers(options),
+    ...validateSpread(options),
+  ]);
+  const addresses = new Map(members.map((member) => [member.id, member.address]));
+  if (members.length > 0 && members.length % 2 === 0) {
+    logger.warn(
+      `${members.length} members tolerate no more failures than ${members.length - 1} do: an odd number is better`,
+    );
+  }
+  return {
+    raft,
+    name: id,
+    address: options.address ?? addresses.get(id) ?? "",
+    addresses,
+    join,
+    clusterId,
+    newStoreId: randomId(random),
+    stateMachine: options.stateMachine,
+    stateMachineName: options.stateMachine.name ?? UNNAMED,
+    formatVersion: options.stateMachine.formatVersion ?? 1,
+    whileLeading: options.whileLeading ?? (() => undefined),
+    storage: options.storage,
+    transport: options.transport,
+    snapshot: withDefaults(options.snapshot ?? {}, defaultSnapshotPolicy),
+    verifyEveryMs: options.verifyEveryMs ?? 86_400_000,
+    limits: withDefaults(options.limits ?? {}, defaultNodeLimits),
+    logger: throttled(logger, clock),
+    clock,
+    random,
+  };
+}
+
+/** Finds what was lost when the results of `withClients` or `kvStore` were spread into the options. */
+function validateSpread(
+  given: Pick<MemberOptions, "stateMachine" | "whileLeading">,
+): readonly string[] {
+  const groups = spreadGroupsIn(given);
+  const [first] = groups;
+  if (first === undefined) return [];
+  const { source, options } = first;
+  const advice = "a member has one state machine, so start a cluster for each of them";
+  if (groups.length > 1)
+    return [
+      `the options contain ${groups.map((each) => `...${each.source}()`).join(" and ")}: ${advice}`,
+    ];
+  // A wrapper of the state machine has its name.
+  if (nameIn(given.stateMachine) !== nameIn(options.stateMachine))
+    return [`stateMachine replaces the state machine of ...${source}(): ${advice}`];
+  if (options.whileLeading !== undefined && given.whileLeading !== options.whileLeading)
+    return [
+      `whileLeading replaces the function of ...${source}(), without which nothing would expire`,
+    ];
+  return [];
+}
+
+function nameIn(stateMachine: unknown): unknown {
+  return isObject(stateMachine) ? stateMachine.name : undefined;
+}
+
+/** Finds contradictions between the options that name members. */
+function validateMembers({
+  id,
+  members,
+  join,
+  address,
+}: Pick<MemberOptions, "id" | "members" | "join" | "address">): readonly string[] {
+  if (join !== undefined) {
+    return [
+      ...(members === undefined ? [] : ["members and join exclude each other"]),
+      ...(address === undefined ? ["address is required with join"] : []),
+    ];
+  }
+  if (members === undefined) return ["members is required, or join to enter an existing cluster"];
+  const known = Array.isArray(members) ? members.filter(isObject) : [];
+  const ids = known.map((member) => member.id);
+  const addresses = known.map((member) => member.address);
+  return [
+    ...duplicatesIn("members", ids),
+    ...duplicatesIn("members", addresses),
+    ...(ids.length === 0 ? [] : oneOf(...ids)("id", id)),
+  ];
+}

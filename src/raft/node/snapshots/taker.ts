@@ -1,0 +1,339 @@
+/**
+ * Takes snapshots according to the policy, while later commands are applied (section 7). The state is captured
+ * immediately and staged chunk by chunk. When the last chunk is durable, the core switches to the snapshot and compacts
+ * the log. A durable state machine is only asked to flush its state, and the snapshot has no chunks.
+ */
+
+import type { Input } from "../../core/ready.ts";
+import type { Entry, LogIndex } from "../../core/types.ts";
+import type { DurableState } from "../../interfaces/state-machine.ts";
+import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
+import { randomHex } from "../../util/random.ts";
+import { snapshotChunks } from "./chunks.ts";
+import type { NodeContext } from "../context.ts";
+import { isFull } from "../disk-space.ts";
+import type { SnapshotPolicy } from "../options.ts";
+
+/**
+ * After a snapshot of more than 1 MiB, the next one is taken when the log has grown by four times its size. So snapshots are
+ * at most a fifth of all written bytes (thesis 5.1.2, expansion factor).
+ */
+const SMALL_SNAPSHOT_BYTES = 1024 * 1024;
+const EXPANSION_FACTOR = 4;
+
+/** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
+const MAX_FLUSH_BYTES = 4 * 1024 * 1024;
+/**
+ * A durable state is also flushed after so many bytes of commands, because a restart applies them again. Commands after that wait until
+ * the flush has ended.
+ */
+const MAX_UNFLUSHED_BYTES: number = 8 * MAX_FLUSH_BYTES;
+
+/**
+ * A durable state is flushed at a random share of the limits, from this one to 1. If all members did it at the same time, no majority
+ * could write at full speed.
+ */
+const MIN_FLUSH_SHARE = 0.5;
+
+/**
+ * Deletes free no space until they are in a snapshot or flushed, and they are small. So a durable state is also flushed after so many
+ * milliseconds: usually, and when space is low. Another state is only written when the disk is full, because all of it is written.
+ */
+const FLUSH_MS = 40_000;
+const URGENT_FLUSH_MS = 1000;
+const URGENT_SNAPSHOT_MS = 5000;
+
+type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
+
+/** A snapshot in progress. */
+interface Taking {
+  /** Becomes false when the snapshot is abandoned. */
+  isWanted: boolean;
+}
+
+/** Returns a unique id for a snapshot at `index`. */
+export function snapshotId(index: LogIndex, { random }: Pick<NodeContext, "random">): string {
+  return `${index}-${randomHex(random)}`;
+}
+
+export class SnapshotTaker {
+  /** Whether a snapshot is due, whatever the policy says. */
+  isForced = false;
+  readonly #context: NodeContext;
+  readonly #marks: LogMarks;
+  /** Position of the last snapshot that was taken or restored. */
+  #taken: Mark = { index: 0, bytes: 0 };
+  /** Size in bytes of the last snapshot that this node has taken. */
+  #size = 0;
+  /** The next flush is due at this share of the limits. */
+  #flushShare: number;
+  /** The snapshot that is being taken. */
+  #taking: Taking | undefined;
+  /** The flush in progress. */
+  #flushing: Promise<unknown> | undefined;
+  #stopped = false;
+  /** When the last snapshot has ended, and whether it was abandoned because the disk had no room. */
+  #endedAt: number;
+  #lackedRoom = false;
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+    this.#marks = new LogMarks(context.snapshot);
+    this.#flushShare = this.#randomShare();
+    this.#endedAt = context.clock.now();
+  }
+
+  /**
+   * Abandons the current snapshot, because a snapshot of the leader replaces the state. Errors of `snapshot` are
+   * ignored then.
+   */
+  onRestoring(): void {
+    if (this.#taking !== undefined) this.#taking.isWanted = false;
+  }
+
+  onRestored(index: LogIndex): void {
+    this.#marks.restart(index);
+    this.#taken = this.#marks.end;
+  }
+
+  /**
+   * Resolves when more commands may be applied, because the flush in progress has ended. `undefined`: they may be applied now. A
+   * slow disk could otherwise fill the memory. The same goes for the flush of a restored state: there is only one at a time.
+   */
+  get pause(): Promise<unknown> | undefined {
+    const { durable } = this.#context.stateMachine;
+    if (durable === undefined || this.#flushing === undefined) return undefined;
+    const isReplaced = this.#taking?.isWanted === false;
+    const bytes = Math.max(this.#commandBytes, this.#unflushedBytes(durable));
+    return isReplaced || bytes > MAX_UNFLUSHED_BYTES ? this.#flushing : undefined;
+  }
+
+  /** Abandons the current snapshot, if there is one. */
+  stop(): void {
+    this.#stopped = true;
+    this.onRestoring();
+  }
+
+  /** Counts applied entries. */
+  onApplied(entries: readonly Entry[]): void {
+    for (const entry of entries) this.#marks.add(entry);
+  }
+
+  /**
+   * Takes a snapshot if one is due. `last` is the last applied entry. Resolves with the input for the core, or with `undefined` if
+   * the snapshot was abandoned. `compactTo` returns the last index that compaction may remove, at most the given one.
+   */
+  takeIfDue(
+    last: Pick<Entry, "index" | "time">,
+    stateIndex: LogIndex,
+    compactTo: (cut: LogIndex) => LogIndex,
+  ): Promise<SnapshotTaken | undefined> | undefined {
+    // A durable state can be ahead of these entries after a restart.
+    if (last.index < stateIndex) return undefined;
+    if (this.#taking !== undefined || !this.#isDue()) return undefined;
+    return this.#take(last, compactTo(this.#cut()));
+  }
+
+  /** With little space, the log keeps fewer old entries, but still those that a follower is about to get. */
+  #cut(): LogIndex {
+    const { space } = this.#context;
+    const usual = this.#marks.cut();
+    if (!space.isMeasured) return usual;
+    return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
+  }
+
+  /** Whether the space on the disk calls for a snapshot. */
+  #savesSpace(entries: number): boolean {
+    const { space, stateMachine } = this.#context;
+    if (!space.isMeasured) return false;
+    const bytes = this.#commandBytes + entries * ENTRY_HEADER_BYTES;
+    if (bytes >= this.#flushShare * space.logBytes) return true;
+    if (stateMachine.durable === undefined)
+      return isFull(space.level) && this.#ageMs >= URGENT_SNAPSHOT_MS;
+    return this.#ageMs >= this.#flushShare * (space.level === "ok" ? FLUSH_MS : URGENT_FLUSH_MS);
+  }
+
+  get #ageMs(): number {
+    return this.#context.clock.now() - this.#endedAt;
+  }
+
+  /** Size in bytes of all entries so far. Only differences are meaningful. */
+  get logBytes(): number {
+    const { index, bytes } = this.#marks.end;
+    return bytes + index * ENTRY_HEADER_BYTES;
+  }
+
+  /** Size of the commands since the last snapshot. */
+  get #commandBytes(): number {
+    return this.#marks.end.bytes - this.#taken.bytes;
+  }
+
+  /** Size of the changes that a durable state keeps in memory. */
+  #unflushedBytes(durable: DurableState): number {
+    return durable.unflushedBytes?.(this.#commandBytes) ?? this.#commandBytes;
+  }
+
+  #randomShare(): number {
+    return MIN_FLUSH_SHARE + (1 - MIN_FLUSH_SHARE) * this.#context.random();
+  }
+
+  #isDue(): boolean {
+    const { snapshot, stateMachine } = this.#context;
+    const entries = this.#marks.end.index - this.#taken.index;
+    // Each turn asks, also those that only answer reads.
+    if (entries === 0 && !this.isForced) return false;
+    if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
+    if (this.isForced || this.#savesSpace(entries)) return true;
+    const bytes = this.#commandBytes;
+    const { durable } = stateMachine;
+    const share = durable === undefined ? 1 : this.#flushShare;
+    const isLong = entries >= share * snapshot.everyEntries || bytes >= share * snapshot.everyBytes;
+    if (durable !== undefined) {
+      const isLarge = this.#unflushedBytes(durable) >= share * MAX_FLUSH_BYTES;
+      return isLong || isLarge || bytes >= share * MAX_UNFLUSHED_BYTES;
+    }
+    if (!isLong || this.#size <= SMALL_SNAPSHOT_BYTES) return isLong;
+    // Includes the headers of the entries, because commands without payload make the log grow, too.
+    return bytes + entries * ENTRY_HEADER_BYTES >= EXPANSION_FACTOR * this.#size;
+  }
+
+  async #take(
+    { index, time }: Pick<Entry, "index" | "time">,
+    compactTo: LogIndex,
+  ): Promise<SnapshotTaken | undefined> {
+    const former = this.#taken;
+    this.#taken = this.#marks.end;
+    this.#lackedRoom = false;
+    this.isForced = false;
+    const { stateMachine, storage, space, clock } = this.#context;
+    const id = snapshotId(index, this.#context);
+    const taking = { isWanted: true };
+    this.#taking = taking;
+    try {
+      if (stateMachine.durable !== undefined) {
+        this.#flushShare = this.#randomShare();
+        const flush = stateMachine.durable.flush(index);
+        this.#flushing = flush.catch(() => undefined);
+        await flush;
+        return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
+      }
+      let chunk = 0;
+      let size = 0;
+      // The first step captures the state before any other command is applied.
+      for await (const bytes of snapshotChunks(stateMachine, index, () => taking.isWanted)) {
+        if (taking.isWanted && !space.hasRoomFor(bytes.length, "a snapshot")) {
+          taking.isWanted = false;
+          this.#lackedRoom = true;
+          this.#taken = former;
+        }
+        if (!taking.isWanted) break;
+        await storage.stageChunk(id, chunk++, bytes);
+        size += bytes.length;
+      }
+      if (!taking.isWanted) {
+        // If the node is stopping, the storage deletes the staged chunks when it is opened again.
+        if (!this.#stopped) await storage.dropSnapshot(id);
+        return undefined;
+      }
+      this.#size = size;
+    } finally {
+      this.#taking = undefined;
+      this.#flushing = undefined;
+      this.#endedAt = clock.now();
+    }
+    return { type: "snapshotTaken", id, index, time, compactTo };
+  }
+}
+
+/** There is a mark after so many entries, or after an eighth of `keepBytes`, whichever comes first. */
+const ENTRIES_PER_MARK = 64;
+const MARKS_PER_TAIL = 8;
+
+/** Obsolete marks are not removed while there are fewer marks than this. */
+const FEW_MARKS = 64;
+
+/** A position in the log. */
+interface Mark {
+  readonly index: LogIndex;
+  /** Bytes of all commands up to `index` that were applied since the node started. */
+  readonly bytes: number;
+}
+
+/** Remembers how many bytes the log had at some of its indexes, so that compaction can keep a tail of a given size. */
+export class LogMarks {
+  readonly #policy: Pick<SnapshotPolicy, "keepEntries" | "keepBytes">;
+  /** Index of the last applied entry. */
+  #index: LogIndex = 0;
+  #bytes = 0;
+  #newest: Mark = { index: 0, bytes: 0 };
+  /** In ascending order; the last one is `#newest`. */
+  #marks: Mark[] = [this.#newest];
+  /** Obsolete marks are removed once there are more than this many. */
+  #limit = FEW_MARKS;
+
+  constructor(policy: Pick<SnapshotPolicy, "keepEntries" | "keepBytes">) {
+    this.#policy = policy;
+  }
+
+  /** Position of the last applied entry. */
+  get end(): Mark {
+    return { index: this.#index, bytes: this.#bytes };
+  }
+
+  /** Number of marks. */
+  get size(): number {
+    return this.#marks.length;
+  }
+
+  /** The log starts again after `index`. */
+  restart(index: LogIndex): void {
+    this.#index = index;
+    this.#marks = [];
+    this.#mark();
+  }
+
+  /** Counts the next applied entry. */
+  add(entry: Entry): void {
+    this.#index = entry.index;
+    if (entry.kind === "command") this.#bytes += entry.payload.length;
+    const { index, bytes } = this.#newest;
+    const step = this.#policy.keepBytes / MARKS_PER_TAIL;
+    if (this.#index - index < ENTRIES_PER_MARK && this.#bytes - bytes <= step) return;
+    this.#mark();
+    if (this.#marks.length > this.#limit) this.#forget();
+  }
+
+  /**
+   * Index up to which the log can be compacted. The entries after it stay for followers that are slightly behind: at most
+   * `keepEntries` entries and `keepBytes` bytes.
+   */
+  cut(): LogIndex {
+    this.#forget();
+    const byBytes = this.#marks[0]?.index ?? this.#index;
+    return Math.max(0, this.#index - this.#policy.keepEntries, byBytes);
+  }
+
+  /** The lowest index after which the log has at most about `maxBytes`, including the headers of its entries. */
+  within(maxBytes: number): LogIndex {
+    const sizeAfter = ({ index, bytes }: Mark): number =>
+      this.#bytes - bytes + (this.#index - index) * ENTRY_HEADER_BYTES;
+    return this.#marks.find((mark) => sizeAfter(mark) <= maxBytes)?.index ?? this.#index;
+  }
+
+  #mark(): void {
+    this.#newest = this.end;
+    this.#marks.push(this.#newest);
+  }
+
+  /** Removes the marks that `cut` can no longer return. */
+  #forget(): void {
+    const minIndex = this.#index - this.#policy.keepEntries;
+    const minBytes = this.#bytes - this.#policy.keepBytes;
+    const first = this.#marks.findIndex(({ bytes }, at) => {
+      const next = this.#marks[at + 1]?.index ?? Infinity;
+      return bytes >= minBytes && next > minIndex;
+    });
+    this.#marks.splice(0, first);
+    this.#limit = FEW_MARKS + 2 * this.#marks.length;
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * The protocol between a client and a node. Both send frames over a `Connection`. The frames of the client contain
+ * requests (`requests.ts`). Those of the node are MessagePack arrays of the protocol version and a list of responses. A
+ * response repeats the id of its request. Responses can arrive in any order.
+ *
+ * A request can wait for a change without a time limit. The node then says so, and both sides stop counting it as in flight. It
+ * ends with its response, with a `cancel` or with the connection. A client that hears nothing for a while sends a `ping`.
+ *
+ * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
+ * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
+ * The node also says how far its log has got, at the start and before the responses that show more of it (`client/known-cluster.ts`).
+ *
+ * The two sides can have different builds. Later ones can add fields to what a node says about itself and about the cluster: a
+ * client ignores those that it does not know.
+ *
+ * Received frames are checked while they are decoded. An invalid frame closes its connection and has no other effect.
+ */
+
+import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import {
+  anyText,
+  arrayOf,
+  checked,
+  namedFields,
+  natural,
+  textOf,
+  variants,
+} from "../codec/rules.ts";
+import type { LogIndex } from "../core/types.ts";
+import { ERROR_CODES, RaftError } from "../errors.ts";
+import { oneOf, optional } from "../util/check-options.ts";
+
+/** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
+export const PROTOCOL_VERSION: number = 10;
+
+/** Maximum size of a frame with several requests or responses, in bytes. A single one can be larger. */
+export const TARGET_FRAME_BYTES: number = 128 * 1024;
+
+/** Maximum size of a received frame in bytes. The largest frames are responses to batches. */
+export const MAX_CLIENT_FRAME_BYTES: number = 16 * 1024 * 1024;
+
+/** Maximum size of a command that a client sends, in bytes. Leaves enough room for the rest of the frame. */
+export const MAX_COMMAND_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
+
+/** Maximum number of requests or responses in a frame. */
+export const MAX_ITEMS_PER_FRAME = 1024;
+
+/** Maximum number of requests of one client that wait for a change. */
+export const MAX_WAITING = 32_768;
+
+/** Maximum number of members whose addresses a node sends to its clients. */
+export const MAX_ADDRESSES = 32;
+
+/** Maximum number of marks that a node keeps and sends. */
+export const MAX_MARKS = 128;
+
+/** The response to a request that was executed. */
+export interface DoneResponse {
+  readonly type: "done";
+  readonly id: number;
+  readonly index: LogIndex;
+  /** Plain data. The client must check its structure. */
+  readonly value: unknown;
+}
+
+export type ClientResponse =
+  DoneResponse | { readonly type: "failed"; readonly id: number; readonly error: RaftError };
+
+/** The cluster of a node. It is not the response to any request. */
+export interface ClusterInfo {
+  readonly type: "cluster";
+  /** Random id of the cluster, or `""` if the node has none yet. */
+  readonly clusterUid: string;
+  /** The addresses of the members, at most `MAX_ADDRESSES`. */
+  readonly addresses: readonly string[];
+  /** Name of the state machine. */
+  readonly stateMachine: string;
+}
+
+/** Identifies the command at a log index. */
+export interface Mark {
+  readonly index: LogIndex;
+  readonly hash: number;
+}
+
+/** The part of the log that a node has applied. It is not the response to any request. */
+export interface TimelineInfo {
+  readonly type: "timeline";
+  /** A log index that the node has applied. */
+  readonly index: LogIndex;
+  /** The marks up to this index that were not sent before on this connection. If there are `MAX_MARKS`, earlier ones may be missing. */
+  readonly marks: readonly Mark[];
+}
+
+/** The requests that have begun to wait for a change. Their responses come later. */
+interface WaitingInfo {
+  readonly type: "waiting";
+  readonly ids: readonly number[];
+}
+
+/** An item in a frame of a node. */
+export type NodeItem = ClientResponse | WaitingInfo | ClusterInfo | TimelineInfo;
+
+/** Each write has a `DoneResponse`, and most frames have a `TimelineInfo`. So these two are arrays that begin with a code. */
+const DONE = 0;
+const TIMELINE = 1;
+
+export const leaderHintRule = namedFields({
+  id: anyText,
+  address: textOf(1, MAX_CLIENT_FRAME_BYTES),
+});
+
+/** The other items are sent as these maps. */
+const itemRule = variants({
+  failed: {
+    id: natural,
+    code: anyText,
+    message: anyText,
+    outcome: optional(oneOf("rejected", "unknown")),
+    leader: optional(leaderHintRule),
+  },
+  waiting: { ids: arrayOf(natural) },
+  cluster: {
+    clusterUid: anyText,
+    addresses: arrayOf(anyText, MAX_ADDRESSES),
+    stateMachine: anyText,
+  },
+});
+
+/** Encodes responses in their order, in as few frames as the limits allow. Each frame is encoded when it is requested. */
+export function* encodeResponses(responses: readonly NodeItem[]): Generator<Uint8Array> {
+  for (let first = 0; first < responses.length;) {
+    const items = itemsOfFrame(responses, first);
+    yield encode([PROTOCOL_VERSION, items]);
+    first += items.length;
+  }
+}
+
+/** Returns as many responses, from `first` on, as a frame can contain. This is not a part of the generator, where it would be slower. */
+function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly unknown[] {
+  const items: unknown[] = [];
+  let size = 0;
+  for (const response of responses.slice(first, first + MAX_ITEMS_PER_FRAME)) {
+    const item = packItem(response);
+    size += roughSizeOf(item);
+    if (size > TARGET_FRAME_BYTES && items.length > 0) break;
+    items.push(item);
+  }
+  return items;
+}
+
+/** Decodes a frame of responses. Throws `RAFT_BAD_FRAME` if it is invalid. Bytes in values are views of the frame. */
+export function decodeResponses(frame: Uint8Array): readonly NodeItem[] {
+  return itemsOf(frame).map(itemFrom);
+}
+
+/**
+ * Estimates the encoded size of plain data in bytes. Text can take up to three times as much, and small values slightly
+ * less.
+ */
+export function roughSizeOf(value: unknown): number {
+  if (typeof value === "number") return 8;
+  if (typeof value === "string" || value instanceof Uint8Array) return value.length;
+  if (typeof value !== "object" || value === null) return 1;
+  let size = 1;
+  // This runs for each result and each record, and iterators are slower in a recursive function.
+  if (Array.isArray(value))
+    for (let at = 0; at < value.length; at += 1) size += roughSizeOf(value[at]);
+  else for (const name in value) size += roughSizeOf((value as Record<string, unknown>)[name]);
+  return size;
+}
+
+function itemsOf(frame: Uint8Array): readonly unknown[] {
+  if (frame.length > MAX_CLIENT_FRAME_BYTES)
+    throw badFrame(`has ${frame.length} bytes; the maximum is ${MAX_CLIENT_FRAME_BYTES}`);
+  const parts = arrayFrom(decode(frame));
+  if (parts[0] !== PROTOCOL_VERSION)
+    throw badFrame(`has version ${String(parts[0])}, not ${PROTOCOL_VERSION}`);
+  const items = arrayFrom(parts[1]);
+  if (parts.length !== 2 || items.length === 0 || items.length > MAX_ITEMS_PER_FRAME) {
+    throw badFrame(`must contain 1 to ${MAX_ITEMS_PER_FRAME} responses and nothing else`);
+  }
+  return items;
+}
+
+function packItem(item: NodeItem): unknown {
+  if (item.type === "done") return [DONE, item.id, item.index, item.value];
+  if (item.type === "timeline")
+    return [TIMELINE, item.index, item.marks.map(({ index, hash }) => [index, hash])];
+  if (item.type === "cluster")
+    return { ...item, addresses: item.addresses.slice(0, MAX_ADDRESSES) };
+  if (item.type !== "failed") return item;
+  const { code, message, outcome, leader } = item.error;
+  return { type: "failed", id: item.id, code, message, outcome, leader };
+}
+
+function itemFrom(packed: unknown): NodeItem {
+  if (Array.isArray(packed)) return frequentItemFrom(packed);
+  const item = checked(itemRule, "response", packed);
+  if (item.type !== "failed") return item;
+  const { id, code, message, outcome, leader } = item;
+  const known = ERROR_CODES.find((each) => each === code);
+  // The node may be newer and use codes that this version does not know. Only the outcome matters then.
+  const text = known === undefined ? `${code}: ${message}` : message;
+  return {
+    type: "failed",
+    id,
+    error: new RaftError(known ?? "RAFT_INTERNAL", text, { outcome, leader }),
+  };
+}
+
+function frequentItemFrom(parts: readonly unknown[]): DoneResponse | TimelineInfo {
+  const [code, first, second, value] = parts;
+  if (code === DONE && parts.length === 4)
+    return { type: "done", id: naturalFrom(first), index: naturalFrom(second), value };
+  if (code !== TIMELINE) throw badFrame("contains an invalid response");
+  const marks = arrayFrom(second).map((mark) => {
+    const [index, hash] = arrayFrom(mark);
+    return { index: naturalFrom(index), hash: naturalFrom(hash) };
+  });
+  return { type: "timeline", index: naturalFrom(first), marks };
+}
+
+export function badFrame(problem: string): RaftError {
+  return new RaftError("RAFT_BAD_FRAME", `the client frame ${problem}`);
+}

@@ -1,0 +1,77 @@
+/** Carries out the requests of clients about members. */
+
+import { pack } from "../codec/rules.ts";
+import { repairedRule, verificationRule } from "../codec/verification.ts";
+import type { LogIndex } from "../core/types.ts";
+import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
+import type { Repaired, Verification } from "../interfaces/verification.ts";
+import type { MemberRequest } from "../protocol/requests.ts";
+import { packMembers } from "../protocol/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
+import type { Guard } from "./authorization.ts";
+
+/** The methods of a node that change members. */
+export interface MemberHost {
+  /** Adds and removes members, like `RaftNode.changeMembers`. */
+  changeMembers(
+    change: MemberChange,
+    options: { signal: AbortSignal; repeated: boolean },
+  ): Promise<MembersChanged>;
+  /** Cancels the change of the members, like `RaftNode.cancelMemberChange`. */
+  cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
+  /** Transfers the leadership, like `RaftNode.transferLeadership`. */
+  transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
+  /** Resolves when the member is ready, like `RaftNode.ready`. */
+  ready(options: { signal: AbortSignal }): Promise<void>;
+  /** Compares the states, like `RaftNode.verify`. */
+  verify(options: { signal: AbortSignal }): Promise<Verification>;
+  /** Replaces the state of the member, like `RaftNode.repair`. */
+  repair(options: { signal: AbortSignal; from: readonly string[] | undefined }): Promise<Repaired>;
+  /** Returns the status of the member. The server adds `traffic`. */
+  status(): Omit<RemoteStatus, "traffic">;
+}
+
+/** Resolves with the content of the response. Rejects with the error of the node. A change that has begun goes on after `signal`. */
+export async function runMemberRequest(
+  host: MemberHost,
+  request: MemberRequest,
+  guard: Pick<Guard, "visibleMembers">,
+  signal: AbortSignal,
+): Promise<{ readonly index: LogIndex; readonly value: unknown }> {
+  if (request.type === "verify")
+    return { index: 0, value: pack(verificationRule, await host.verify({ signal })) };
+  if (request.type === "repair")
+    return {
+      index: 0,
+      value: pack(repairedRule, await host.repair({ signal, from: request.from })),
+    };
+  const { index, members } = await membersAfter(host, request, signal);
+  return { index, value: packMembers(guard.visibleMembers(members)) };
+}
+
+async function membersAfter(
+  host: MemberHost,
+  request: Exclude<MemberRequest, { readonly type: "verify" | "repair" }>,
+  signal: AbortSignal,
+): Promise<MembersChanged> {
+  switch (request.type) {
+    case "change":
+      return host.changeMembers(request.change as MemberChange, {
+        signal,
+        repeated: request.repeated,
+      });
+    case "cancel":
+      return host.cancelMemberChange({ signal });
+    case "ready":
+      await host.ready({ signal });
+      break;
+    case "transfer": {
+      const { target, from } = request;
+      const { id, role } = host.status();
+      const hasChanged = target === undefined && role === "leader" && id !== from;
+      if (!hasChanged) await host.transferLeadership(target, { signal });
+    }
+  }
+  const { lastApplied: index, members } = host.status();
+  return { index, members };
+}

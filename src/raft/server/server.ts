@@ -1,0 +1,586 @@
+/**
+ * Serves one client connection on a node. Requests are passed to the node as soon as they arrive. The connection itself
+ * is the handler for all results, so that a command needs neither a promise nor a closure.
+ *
+ * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has
+ * too many unanswered requests, if the client does not read its responses, or if the unanswered queries of all clients
+ * are too large. The same error takes the place of a response for which there is no room (`outbox.ts`). The connection
+ * is closed if the client goes on sending requests until very many refusals are waiting.
+ *
+ * Requests that wait for a change do not count as unanswered, and have a limit of their own.
+ */
+
+import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { LogIndex } from "../core/types.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { Clock, Timer } from "../interfaces/clock.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
+import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
+import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import { BackupSender } from "./backup-sender.ts";
+import { Guard } from "./authorization.ts";
+import type { CommandRights } from "./authorization.ts";
+import { runMemberRequest } from "./member-requests.ts";
+import type { MemberHost } from "./member-requests.ts";
+import { packStatus } from "../protocol/status.ts";
+import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
+import { badFrame, MAX_WAITING, roughSizeOf } from "../protocol/responses.ts";
+import type { ClientResponse, ClusterInfo } from "../protocol/responses.ts";
+import type { ClientRequest, ReadType } from "../protocol/requests.ts";
+import type { SessionResult } from "../protocol/sessions.ts";
+import { Outbox } from "./outbox.ts";
+import type { Unread } from "./outbox.ts";
+import type { Timeline } from "./timeline.ts";
+import { version } from "../util/version.ts";
+import { TrafficMeter } from "./traffic-meter.ts";
+import type { Traffic } from "../protocol/status.ts";
+
+/** The methods of a node that `serveClient` needs. */
+export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
+  /** @internal */
+  readonly logger: Logger;
+  readonly isLeader: boolean;
+  /**
+   * Proposes a session command. The bytes are not copied, so they must not be changed afterwards.
+   *
+   * @internal
+   */
+  submitEncoded(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): void;
+  /** Requests the answer to a query. */
+  submitRead(
+    query: Query,
+    handler: CompletionHandler<Answer>,
+    requestId: number,
+    consistency: "linearizable" | "lease" | "local",
+  ): void;
+  /**
+   * Completes when the node has applied everything that is committed.
+   *
+   * @internal
+   */
+  submitBarrier(handler: CompletionHandler<unknown>, requestId: number): void;
+  /** Calls the listener when the members have changed. */
+  on(event: "members", listener: () => void): unknown;
+  /**
+   * Captures the state for a backup.
+   *
+   * @internal
+   */
+  capture(): Promise<CapturedState>;
+  /** Describes the node for a bug report, as plain data. */
+  diagnostics(): object;
+}
+
+/** A session command of a client, and the handler of its result. */
+export interface ClientCommand {
+  readonly bytes: Uint8Array;
+  readonly handler: CompletionHandler<unknown>;
+  readonly id: number;
+  /** Returns whether the connection has closed. */
+  readonly isAbandoned: () => boolean;
+}
+
+/** The client of a query, for work that must end when its connection closes. A member that stops closes all connections. */
+export interface Reader {
+  hasGone: boolean;
+  /** Each of these is called when the connection closes. */
+  readonly onGone: Set<() => void>;
+}
+
+/** Takes over commands of clients. It proposes them itself, perhaps later or with another payload, and ends each one through its handler. */
+export interface Rewriter {
+  /** Must not throw, whatever the bytes are. */
+  wants(bytes: Uint8Array): boolean;
+  add(command: ClientCommand): void;
+}
+
+/** Options for `serveClient`. */
+export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> {
+  readonly clock: Clock;
+  /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
+  readonly parseQuery: (value: unknown, reader: Reader) => Query;
+  /**
+   * Converts the result of a command to plain data for the client. If it throws, the client receives `RAFT_INTERNAL` with an
+   * unknown outcome. If the returned value cannot be encoded, the connection is closed.
+   */
+  readonly toPlain: (result: Result) => unknown;
+  /** The same for the answer to a query. */
+  readonly answerToPlain: (answer: Answer) => unknown;
+  /** Returns whether a command can wait for a short time, to be written together with others. By default, none can. */
+  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+  /** Returns the number of writes for which a command stands, for the `traffic` in the status. Default 1. */
+  readonly writesIn?: ((command: Uint8Array) => number) | undefined;
+  readonly rewriter?: Rewriter | undefined;
+  readonly rights?: CommandRights | undefined;
+  /** Returns the error for the client if this result of the state machine says that the command was rejected. */
+  readonly errorIn?: ((result: unknown) => RaftError | undefined) | undefined;
+  /** Maximum number of unanswered requests per connection. Default 1024. */
+  readonly maxOutstanding?: number | undefined;
+  /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
+  readonly timeline?: Timeline | undefined;
+}
+
+const CONSISTENCY = {
+  read: "linearizable",
+  "lease-read": "lease",
+  "local-read": "local",
+} as const satisfies Record<ReadType, string>;
+
+/**
+ * The connection is closed when more than this many times `maxOutstanding` responses are held back. A client that is
+ * merely slow does not get there: this one keeps sending without reading any responses.
+ */
+const CLOSE_FACTOR = 8;
+
+/**
+ * Maximum size in bytes of the unanswered queries of all clients together, without the first `SMALL_BYTES` of each. Queries that wait for a
+ * change can stay forever, so they must leave room for the others.
+ */
+const MAX_QUERY_BYTES_OF_ALL = { running: 8 * 2 ** 20, waiting: 4 * 2 ** 20 };
+
+/** A request about the members needs as much memory as a query of this size. */
+const MEMBER_REQUEST_BYTES = 4096;
+
+/** A query or a response of this size is only limited by its number. */
+const SMALL_BYTES = 256;
+
+/**
+ * Maximum number of waiting requests of all clients together. Beyond it, each client may still have a few, so that greedy clients
+ * cannot keep the others from waiting.
+ */
+const MAX_WAITING_OF_ALL = 65_536;
+const WAITING_ALWAYS_ALLOWED = 16;
+
+/** For this time in milliseconds, the success of a ping also answers others. Otherwise each idle client would cause rounds of heartbeats. */
+const PONG_LIFE_MS = 50;
+
+const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
+
+const NOT_READING = rejection("RAFT_OVERLOADED", "the client is not reading its responses");
+const TOO_MANY_WAITING = rejection(
+  "RAFT_OVERLOADED",
+  "too many queries are waiting on this member",
+);
+
+const UNREAD = "clients have not read earlier responses of this member yet";
+const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
+/** The client sends the command again. Its session may still have the result then. */
+const NO_ROOM_FOR_RESULT = new RaftError("RAFT_OVERLOADED", UNREAD, { outcome: "unknown" });
+
+/** State that all client connections of a host share. */
+interface SharedState {
+  /** The open connections. They share one listener, because an emitter warns if it has many. */
+  readonly connections: Set<{ sendCluster(): void }>;
+  readonly writes: TrafficMeter;
+  readonly reads: TrafficMeter;
+  readonly patient: PatientCommands;
+  readonly unread: Unread;
+  /** Number of requests that wait for a change. */
+  waiting: number;
+  /** See `MAX_QUERY_BYTES_OF_ALL`. */
+  queryBytes: number;
+  /** When the node has last shown for a ping that it takes part in the cluster. */
+  pongAt: number;
+}
+
+const sharedStates = new WeakMap<object, SharedState>();
+
+/** Creates the handler of a new client connection, which uses the protocol of `protocol/responses.ts`. `withClients` has checked the options. */
+export function serveClient<Query, Result, Answer>(
+  host: ClientHost<Query, Result, Answer>,
+  connection: Connection,
+  options: ClientServerOptions<Query, Result, Answer>,
+): ConnectionHandler {
+  return new ClientServer(host, connection, options);
+}
+
+class ClientServer<Query, Result, Answer> implements ConnectionHandler, CompletionHandler<Result> {
+  readonly #host: ClientHost<Query, Result, Answer>;
+  readonly #connection: Connection;
+  readonly #options: ClientServerOptions<Query, Result, Answer>;
+  /** Handles the answers to reads. The connection itself handles the results of commands. */
+  readonly #reads: CompletionHandler<Answer> = {
+    completed: (id, index, answer) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onAnswer();
+      this.#complete(id, index, answer, "answer");
+    },
+    refusal: () => (this.#outbox.isFull ? NO_ROOM_FOR_ANSWER : undefined),
+    failed: (id, error) => {
+      if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
+      this.#fail(id, error);
+    },
+    waiting: (id, index, cancel) => {
+      // The client takes the report that a query waits as proof of how far the log has got.
+      this.#outbox.onIndex(index);
+      this.#shared.reads.onFailure();
+      this.#onWaiting(id, cancel);
+    },
+  };
+  readonly #pings: CompletionHandler<unknown> = {
+    completed: (id, index) => {
+      this.#shared.pongAt = this.#options.clock.now();
+      this.#answer({ type: "done", id, index, value: null });
+    },
+    failed: (id, error) => this.#fail(id, error),
+  };
+  readonly #maxOutstanding: number;
+  readonly #shared: SharedState;
+  readonly #backup: BackupSender;
+  readonly #guard: Guard;
+  readonly #outbox: Outbox;
+  readonly #reader: Reader = { hasGone: false, onGone: new Set() };
+  /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
+  #lastId = -1;
+  /** Number of requests that the node has not answered, except those that wait. */
+  #outstanding = 0;
+  /** The requests that wait for a change, each with the function that ends it. */
+  readonly #waiting = new Map<number, (error: RaftError) => void>();
+  /** The number of writes in each unanswered command that has more than one. */
+  readonly #packs = new Map<number, number>();
+  /** The part of each large query in `SharedState.queryBytes`, until it is answered. */
+  readonly #largeQueries = new Map<number, number>();
+  /** The highest number of requests that have waited at once. So many responses can come at once. */
+  #maxWaited = 0;
+  #closed = false;
+
+  constructor(
+    host: ClientHost<Query, Result, Answer>,
+    connection: Connection,
+    options: ClientServerOptions<Query, Result, Answer>,
+  ) {
+    this.#host = host;
+    this.#connection = connection;
+    this.#options = options;
+    this.#maxOutstanding = options.maxOutstanding ?? 1024;
+    this.#shared = sharedStateOf(host, options.clock);
+    this.#shared.connections.add(this);
+    this.#backup = new BackupSender(() => host.capture(), options.clock);
+    this.#guard = new Guard(connection, host.logger, options.rights);
+    this.#outbox = new Outbox(connection, {
+      clock: options.clock,
+      timeline: options.timeline,
+      unread: this.#shared.unread,
+      isWaiting: (id) => this.#waiting.has(id),
+    });
+    this.sendCluster();
+  }
+
+  /** Tells the client to which cluster this node belongs, and where the other members are. */
+  sendCluster(): void {
+    const { clusterUid, members, stateMachine } = this.#host.status();
+    const addresses = members.map(({ address }) => address);
+    this.#respond({ type: "cluster", clusterUid, addresses, stateMachine });
+  }
+
+  /** Throws if the frame is invalid, which closes the connection. */
+  onFrame(frame: Uint8Array): void {
+    for (const request of decodeRequests(frame)) {
+      if (request.id <= this.#lastId)
+        throw badFrame(`has the request id ${request.id} after ${this.#lastId}; ids must increase`);
+      this.#lastId = request.id;
+      if (!this.#closed) this.#accept(request);
+    }
+  }
+
+  /** Discards all responses, also later ones. For the client, the outcome of its unanswered commands is unknown. */
+  onClose(): void {
+    this.#closed = true;
+    this.#outbox.close();
+    this.#shared.connections.delete(this);
+    for (const cancel of this.#waiting.values()) cancel(CANCELLED);
+    this.#reader.hasGone = true;
+    for (const end of this.#reader.onGone) end();
+    this.#backup.end();
+  }
+
+  onDrained(): void {
+    this.#outbox.onDrained();
+  }
+
+  completed(requestId: number, index: LogIndex, result: Result): void {
+    this.#shared.writes.onAnswer(this.#takeWrites(requestId));
+    const { errorIn } = this.#options;
+    const outcome = result as SessionResult<unknown>;
+    const error = errorIn && outcome.type === "applied" ? errorIn(outcome.result) : undefined;
+    const refusal = error ?? this.#guard.checkResult(result);
+    if (refusal === undefined)
+      this.#complete(requestId, index, this.#guard.logged(result), "result");
+    else this.#fail(requestId, refusal);
+  }
+
+  failed(requestId: number, error: RaftError): void {
+    this.#shared.writes.onFailure(this.#takeWrites(requestId));
+    this.#fail(requestId, error);
+  }
+
+  #takeWrites(id: number): number {
+    const writes = this.#packs.get(id);
+    if (writes !== undefined) this.#packs.delete(id);
+    return writes ?? 1;
+  }
+
+  #onWaiting(id: number, cancel: (error: RaftError) => void): void {
+    this.#outstanding -= 1;
+    this.#waiting.set(id, cancel);
+    this.#shared.waiting += 1;
+    if (this.#closed) return cancel(CANCELLED);
+    const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : MAX_WAITING;
+    if (this.#waiting.size > max || this.#lacksRoom(id, "waiting")) return cancel(TOO_MANY_WAITING);
+    this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
+    this.#outbox.addWaiting(id);
+  }
+
+  #fail(id: number, error: RaftError): void {
+    this.#answer({ type: "failed", id, error });
+  }
+
+  /** Responds to a request that the node has accepted. `bytes` is the rough size of the value in the response. */
+  #answer(response: ClientResponse, bytes?: number): void {
+    const { id } = response;
+    if (this.#waiting.size > 0 && this.#waiting.delete(id)) this.#shared.waiting -= 1;
+    else this.#outstanding -= 1;
+    if (this.#largeQueries.size > 0) {
+      this.#shared.queryBytes -= this.#largeQueries.get(id) ?? 0;
+      this.#largeQueries.delete(id);
+    }
+    this.#respond(response, bytes);
+  }
+
+  /**
+   * Responds with a result or an answer. Serialization errors are caught here. If one reached the node, it would stop, and the client's retry
+   * would stop the next node.
+   */
+  #complete(id: number, index: LogIndex, given: Result | Answer, kind: "result" | "answer"): void {
+    const { toPlain, answerToPlain } = this.#options;
+    let value: unknown;
+    let bytes: number;
+    this.#outbox.onIndex(index);
+    try {
+      value = kind === "result" ? toPlain(given as Result) : answerToPlain(given as Answer);
+      bytes = roughSizeOf(value);
+    } catch (cause) {
+      const text = `the result cannot be serialized: ${messageOf(cause)}`;
+      return this.#fail(id, new RaftError("RAFT_INTERNAL", text, { outcome: "unknown", cause }));
+    }
+    if (bytes <= SMALL_BYTES || this.#outbox.hasRoomFor(bytes, kind))
+      this.#answer({ type: "done", id, index, value }, bytes);
+    else this.#fail(id, kind === "result" ? NO_ROOM_FOR_RESULT : NO_ROOM_FOR_ANSWER);
+  }
+
+  #accept(request: ClientRequest): void {
+    if (request.type === "cancel") return this.#cancel(request.id, request.query);
+    const refusal = this.#refusal() ?? this.#guard.check(request);
+    if (refusal !== undefined) {
+      this.#respond({ type: "failed", id: request.id, error: refusal });
+      return;
+    }
+    switch (request.type) {
+      case "propose":
+        this.#outstanding += 1;
+        this.#propose(request.command, request.id);
+        return;
+      case "read":
+      case "lease-read":
+      case "local-read":
+        this.#read(request);
+        return;
+      case "status": {
+        const status = {
+          ...this.#host.status(),
+          traffic: trafficOf(this.#shared),
+          version: version(),
+        };
+        const value = packStatus(this.#guard.visibleStatus(status));
+        this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });
+        return;
+      }
+      case "ping":
+        this.#ping(request.id);
+        return;
+      case "diagnose": {
+        const value = JSON.stringify(this.#host.diagnostics());
+        this.#respond({ type: "done", id: request.id, index: 0, value });
+        return;
+      }
+      case "members":
+        this.#changeMembers(request.id, request.query);
+        return;
+      case "backup":
+        this.#sendBackup(request.id, request.part);
+        return;
+      case "unknown": {
+        const text = `this member does not know this request of kind ${request.kind}: it is older than the client`;
+        const error = rejection("RAFT_INVALID_COMMAND", text);
+        this.#respond({ type: "failed", id: request.id, error });
+        return;
+      }
+    }
+  }
+
+  #propose(command: Uint8Array, id: number): void {
+    const { patient } = this.#shared;
+    if (this.#options.canWait?.(command) === true)
+      return patient.add(() => this.#submit(command, id));
+    patient.submitAll();
+    this.#submit(command, id);
+  }
+
+  #submit(received: Uint8Array, id: number): void {
+    const command = this.#guard.attributed(received);
+    const writes = this.#options.writesIn?.(command) ?? 1;
+    if (writes !== 1) this.#packs.set(id, writes);
+    this.#shared.writes.onRequest(writes);
+    const { rewriter } = this.#options;
+    if (rewriter?.wants(command) !== true) return this.#host.submitEncoded(command, this, id);
+    rewriter.add({ bytes: command, handler: this, id, isAbandoned: () => this.#closed });
+  }
+
+  #ping(id: number): void {
+    if (this.#options.clock.now() < this.#shared.pongAt + PONG_LIFE_MS)
+      return this.#respond({ type: "done", id, index: 0, value: null });
+    this.#outstanding += 1;
+    this.#host.submitBarrier(this.#pings, id);
+  }
+
+  #cancel(id: number, ids: unknown): void {
+    for (const each of arrayFrom(ids)) this.#waiting.get(naturalFrom(each))?.(CANCELLED);
+    this.#respond({ type: "done", id, index: 0, value: null });
+  }
+
+  #changeMembers(id: number, query: unknown): void {
+    const request = memberRequestFrom(query);
+    if (!this.#begin(id, MEMBER_REQUEST_BYTES)) return;
+    const controller = new AbortController();
+    this.#onWaiting(id, (error) => controller.abort(error));
+    runMemberRequest(this.#host, request, this.#guard, controller.signal).then(
+      (done) => this.#answer({ type: "done", id, ...done }),
+      (error: RaftError) => this.#fail(id, error),
+    );
+  }
+
+  #read({ id, type, query: value, bytes = 0 }: ClientRequest & { readonly type: ReadType }): void {
+    let query: Query;
+    try {
+      query = this.#options.parseQuery(value, this.#reader);
+    } catch (error) {
+      if (!isRaftError(error)) throw error;
+      this.#respond({ type: "failed", id, error });
+      return;
+    }
+    if (!this.#begin(id, bytes)) return;
+    this.#shared.reads.onRequest();
+    this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
+  }
+
+  /** Counts a query of this size until it is answered. Refuses it and returns false if there is no room. */
+  #begin(id: number, bytes: number): boolean {
+    this.#outstanding += 1;
+    if (bytes <= SMALL_BYTES) return true;
+    this.#largeQueries.set(id, bytes - SMALL_BYTES);
+    this.#shared.queryBytes += bytes - SMALL_BYTES;
+    if (!this.#lacksRoom(id, "running")) return true;
+    this.#fail(id, TOO_MANY_WAITING);
+    return false;
+  }
+
+  /** Each client may have one large query, so that greedy clients cannot keep the others from asking. */
+  #lacksRoom(id: number, kind: keyof typeof MAX_QUERY_BYTES_OF_ALL): boolean {
+    const isAdditional = this.#largeQueries.size > 1 && this.#largeQueries.has(id);
+    return isAdditional && this.#shared.queryBytes > MAX_QUERY_BYTES_OF_ALL[kind];
+  }
+
+  #sendBackup(id: number, part: number): void {
+    this.#outstanding += 1;
+    this.#backup.part(part).then(
+      ({ index, value }) => this.#answer({ type: "done", id, index, value }),
+      (error: unknown) => this.#fail(id, failureOf(error)),
+    );
+  }
+
+  #refusal(): RaftError | undefined {
+    if (this.#outstanding >= this.#maxOutstanding) {
+      return rejection(
+        "RAFT_OVERLOADED",
+        `this connection has ${this.#outstanding} unanswered requests`,
+      );
+    }
+    return this.#outbox.isBehind ? NOT_READING : undefined;
+  }
+
+  #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
+    this.#outbox.add(response, bytes);
+    const isDeaf = this.#outbox.heldBack > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited;
+    if (isDeaf && !this.#closed) this.#connection.close();
+  }
+}
+
+function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): SharedState {
+  const known = sharedStates.get(host);
+  if (known !== undefined) return known;
+  const connections: SharedState["connections"] = new Set();
+  const [writes, reads] = [new TrafficMeter(clock), new TrafficMeter(clock)];
+  const state = {
+    connections,
+    writes,
+    reads,
+    patient: new PatientCommands(clock),
+    unread: { bytes: 0, large: new Set<Outbox>() },
+    waiting: 0,
+    queryBytes: 0,
+    pongAt: -Infinity,
+  };
+  sharedStates.set(host, state);
+  host.on("members", () => {
+    for (const connection of connections) connection.sendCluster();
+  });
+  return state;
+}
+
+function trafficOf({ writes, reads }: SharedState): Traffic {
+  return {
+    writes: writes.answered,
+    writeMs: writes.totalMs,
+    reads: reads.answered,
+    readMs: reads.totalMs,
+  };
+}
+
+/** Converts an exception of the state machine to a `RaftError`. */
+function failureOf(cause: unknown): RaftError {
+  if (isRaftError(cause)) return cause;
+  return rejection("RAFT_QUERY_FAILED", `cannot read the state: ${messageOf(cause)}`, { cause });
+}
+
+/** Maximum time in milliseconds that a command waits. */
+const MAX_WAIT_MS = 20;
+
+/**
+ * Delays commands that are not urgent until another one arrives, so that both are written to the log together. Each write costs every
+ * member much more than another command in the same write.
+ */
+class PatientCommands {
+  readonly #clock: Clock;
+  #waiting: (() => void)[] = [];
+  #timer: Timer | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Calls `submit` at the next `submitAll`, or after a short time. */
+  add(submit: () => void): void {
+    this.#waiting.push(submit);
+    this.#timer ??= this.#clock.setTimer(MAX_WAIT_MS, () => this.submitAll());
+  }
+
+  /** Must be called with each command that does not wait. */
+  submitAll(): void {
+    if (this.#waiting.length === 0) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const submit of waiting) submit();
+  }
+}

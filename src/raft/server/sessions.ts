@@ -1,0 +1,465 @@
+/**
+ * Client sessions for any state machine (section 6.3 of the thesis). If a client sends a command again because it does
+ * not know the outcome, the command is applied only once, and each copy gets the first result.
+ *
+ * Copies are detected in log order with a table of sessions, which is part of the replicated state and of each
+ * snapshot. A client opens a session with a command and numbers its further commands 1, 2, 3 ... Each command also
+ * contains the lowest number that the client still waits for, and the table forgets all results below it.
+ *
+ * If the table cannot tell whether a command is a copy, or no longer has its result, the command is refused. It is
+ * never silently executed again. This happens if the session is unknown, if the client no longer waits for the number,
+ * or if the result was large and is no longer kept (`large-results.ts`).
+ *
+ * A refusal says something about *other* copies of the command only if it comes from the log. After "session-expired",
+ * no further copy takes effect, but an earlier one may have. If a node refuses a copy without appending it to its log,
+ * the other copies can still take effect.
+ */
+
+import type { LogIndex } from "../core/types.ts";
+import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
+import type {
+  AgreedTime,
+  AppliedCommand,
+  DurableState,
+  FullDiskAdvice,
+  Stamper,
+  StateMachine,
+} from "../interfaces/state-machine.ts";
+import type { Table, Tables } from "../interfaces/tables.ts";
+import type { Wait } from "../interfaces/waiting.ts";
+import {
+  decodeSessionCommand,
+  DEFAULT_RESULTS_PER_SESSION,
+  encodeSessionCommand,
+  payloadIn,
+} from "../protocol/sessions.ts";
+import type {
+  NumberedCommand,
+  Refused,
+  SessionClosed,
+  SessionOpened,
+  SessionReference,
+  SessionResult,
+} from "../protocol/sessions.ts";
+import { loadWhenOpen } from "../tables/load-when-open.ts";
+import { memoryTables } from "../tables/memory.ts";
+import { splitSnapshots } from "../tables/records.ts";
+import {
+  anyFunction,
+  checkOptions,
+  hasMethods,
+  integer,
+  throwIfInvalid,
+  withDefaults,
+} from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import { isPromise } from "../util/promises.ts";
+import { isVoid, makeVoid, MAX_WINDOW, savedSessionsIn, SessionTable } from "./session-storage.ts";
+import type { CachedResult, SavedItem, Session } from "./session-storage.ts";
+import { savedMarksIn, Timeline } from "./timeline.ts";
+import type { SavedMarks } from "./timeline.ts";
+
+/**
+ * Options for `withSessions`. They are part of the replicated state machine: they must be the same on every member, so
+ * change them only while all members are stopped.
+ */
+export interface SessionOptions<Result> {
+  /** A session expires if it is not used for longer than this, in milliseconds of cluster time. Default 1 hour. */
+  readonly sessionTimeoutMs?: number | undefined;
+  /**
+   * Maximum number of sessions, up to 2^20. To open another one, the least recently used session is removed. Default
+   * 10,000.
+   */
+  readonly maxSessions?: number | undefined;
+  /**
+   * Maximum number of results that are kept per session, up to 2^20. Default 1024. A command is refused if its number is
+   * at least this much above the lowest outstanding number. Of results larger than 64 bytes, only the last 4 MiB of all
+   * sessions together are kept.
+   *
+   * @internal
+   */
+  readonly maxResultsPerSession?: number | undefined;
+  /** Converts a result that the state machine has just returned to the plain data that is kept. By default it is kept as it is. */
+  readonly keep?: ((result: Result) => Result) | undefined;
+  /** Returns whether a result says that the command had no effect, and may be sent again with the same number. By default, none does. */
+  readonly isProvisional?: ((result: Result) => boolean) | undefined;
+  /**
+   * Replaces `apply` of a state machine that can end a batch early (see `StateMachine.stopsEarly`). It gets the commands one by one, because
+   * each changes its session as soon as it is taken.
+   */
+  readonly applyEach?: ApplyEach<Result> | undefined;
+  /**
+   * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
+   * on disk.
+   */
+  readonly tables?: Tables | undefined;
+}
+
+/** Applies the commands that `next` returns, until there are no more or they need `maxBytes`. Returns their results. */
+type ApplyEach<Result> = (
+  next: () => AppliedCommand | undefined,
+  maxBytes?: number,
+) => readonly Result[] | Promise<readonly Result[]>;
+
+const defaults = {
+  sessionTimeoutMs: 3_600_000,
+  maxSessions: 10_000,
+  maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
+};
+
+/** The rules of all options except the functions and `tables`. */
+export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResultsPerSession"> = {
+  sessionTimeoutMs: integer(1),
+  // Far below the maximum size of a `Map`. Exceeding that size would throw an exception on every member.
+  maxSessions: integer(1, 2 ** 20),
+  maxResultsPerSession: integer(1, MAX_WINDOW),
+};
+
+const CLOSED: SessionClosed = Object.freeze({ type: "closed" });
+const EXPIRED: Refused = Object.freeze({ type: "refused", reason: "session-expired" });
+const FORGOTTEN: Refused = Object.freeze({ type: "refused", reason: "sequence-forgotten" });
+const WINDOW_FULL: Refused = Object.freeze({ type: "refused", reason: "window-full" });
+const PLAIN = Object.freeze({ type: "plain" } as const);
+const INVALID: Refused = Object.freeze({ type: "refused", reason: "invalid-command" });
+
+/**
+ * Adds client sessions to a state machine. `apply` then expects commands that were encoded by `encodeSessionCommand`. Queries
+ * are passed on unchanged. `timeline` follows the commands, and is saved with the sessions. Throws `RAFT_INVALID_OPTION`.
+ */
+export function withSessions<Result, Query, Answer>(
+  machine: StateMachine<Result, Query, Answer>,
+  options: SessionOptions<Result> = {},
+  timeline: Timeline = new Timeline(),
+): StateMachine<LoggedResult<Result>, Query, Answer> {
+  return new SessionMachine(machine, options, timeline);
+}
+
+/** A plain command has the result of the state machine. All others have a `SessionResult`. */
+export type LoggedResult<Result> = Result | SessionResult<Result>;
+
+type Results<Result> = readonly LoggedResult<Result>[];
+
+/** The result of a command, as far as it is known before the batch is executed. */
+type Admitted<Result> =
+  | SessionOpened
+  | SessionClosed
+  | Refused
+  /** The command is executed in this batch, or was executed before. */
+  | CachedResult<Result>
+  /** The command has no session. It is executed, and its result is not kept. */
+  | { readonly type: "plain" };
+
+class SessionMachine<Result, Query, Answer> implements StateMachine<
+  LoggedResult<Result>,
+  Query,
+  Answer
+> {
+  readonly name: string | undefined;
+  readonly durable: DurableState | undefined;
+  readonly formatVersion: number | undefined;
+  readonly stamper: StateMachine["stamper"];
+  readonly stopsEarly: boolean;
+  readonly records: StateMachine["records"];
+  readonly #applyEach: ApplyEach<Result> | undefined;
+  readonly #machine: StateMachine<Result, Query, Answer>;
+  readonly #limits: typeof defaults;
+  readonly #keep: (result: Result) => Result;
+  readonly #isProvisional: (result: Result) => boolean;
+  /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
+  #tables: Tables;
+  readonly #isShared: boolean;
+  #saved: Table<SavedItem<Result>>;
+  #table: SessionTable<Result>;
+  readonly #timeline: Timeline;
+  #marks: SavedMarks;
+
+  constructor(
+    machine: StateMachine<Result, Query, Answer>,
+    options: SessionOptions<Result>,
+    timeline: Timeline,
+  ) {
+    throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
+    checkOptions(options, {
+      ...sessionRules,
+      keep: anyFunction,
+      isProvisional: anyFunction,
+      applyEach: anyFunction,
+      tables: hasMethods("table", "snapshot", "restore"),
+    });
+    if (machine.durable !== undefined && options.tables === undefined)
+      throwIfInvalid(["tables is required, because the state machine keeps its state on disk"]);
+    if (machine.durable !== undefined && options.tables?.durable === undefined)
+      throwIfInvalid(["tables must be on disk, like the state: a restart would lose the sessions"]);
+    if (machine.durable === undefined && options.tables?.durable !== undefined)
+      throwIfInvalid(["the tables are on disk, so the state machine needs their property durable"]);
+    this.#machine = machine;
+    this.#limits = withDefaults(options, defaults);
+    this.#keep = options.keep ?? ((result) => result);
+    this.#isProvisional = options.isProvisional ?? (() => false);
+    this.#applyEach = options.applyEach;
+    this.stopsEarly = options.applyEach !== undefined;
+    this.#isShared = options.tables !== undefined;
+    this.#tables = options.tables ?? memoryTables();
+    this.#saved = savedSessionsIn(this.#tables);
+    this.#table = new SessionTable(this.#saved);
+    this.name = machine.name;
+    this.#timeline = timeline;
+    this.#marks = savedMarksIn(this.#tables);
+    this.formatVersion = machine.formatVersion;
+    this.stamper =
+      machine.stamper && ((term, origin) => forSessions(machine.stamper?.(term, origin)));
+    const records = machine.records?.bind(machine);
+    // Sessions in tables of their own are not compared. They hold results, whose fields can be in any order.
+    this.records =
+      records &&
+      (() => {
+        this.#table.save();
+        return records();
+      });
+    this.durable = machine.durable && this.#withSessions(machine.durable);
+  }
+
+  /** Returns the durable state of the inner state machine, with the sessions as a part of it. */
+  #withSessions(durable: DurableState): DurableState {
+    return {
+      ...loadWhenOpen(durable, () => this.#load()),
+      flush: (index) => {
+        this.#table.save();
+        return durable.flush(index);
+      },
+    };
+  }
+
+  apply(
+    commands: readonly AppliedCommand[],
+    maxBytes?: number,
+  ): Results<Result> | Promise<Results<Result>> {
+    const answers: LoggedResult<Result>[] = [];
+    const mayStop = this.stopsEarly && maxBytes !== undefined;
+    const applyRest = (): Results<Result> | Promise<Results<Result>> => {
+      while (answers.length < (mayStop ? Math.min(1, commands.length) : commands.length)) {
+        const running = this.#applyBatch(commands, answers, maxBytes);
+        if (running !== undefined) return running.then(applyRest);
+      }
+      return answers;
+    };
+    return applyRest();
+  }
+
+  /** Passes the new commands after those with `answers` to the state machine as a single batch, and adds the answers. */
+  #applyBatch(
+    commands: readonly AppliedCommand[],
+    answers: LoggedResult<Result>[],
+    maxBytes: number | undefined,
+  ): Promise<void> | undefined {
+    const fresh: AppliedCommand[] = [];
+    const admitted: Admitted<Result>[] = [];
+    let at = answers.length;
+    // The batch ends before a copy of one of its commands, because the result of that command decides whether the copy is executed.
+    const next = (): AppliedCommand | undefined => {
+      for (const { length } = fresh; at < commands.length && !this.#table.isFull; at += 1) {
+        const outcome = this.#admit(commands[at] as AppliedCommand, fresh);
+        if (outcome === undefined) return undefined;
+        admitted.push(outcome);
+        this.#timeline.onCommand(commands[at] as AppliedCommand, this.#marks);
+        if (fresh.length === length) continue;
+        at += 1;
+        return fresh.at(-1);
+      }
+      return undefined;
+    };
+    let results = this.#applyEach?.(next, maxBytes);
+    if (results === undefined) {
+      while (next() !== undefined);
+      results = fresh.length === 0 ? [] : this.#machine.apply(fresh);
+    }
+    if (isPromise(results))
+      return Promise.resolve(results).then((all) => this.#answer(admitted, fresh, all, answers));
+    this.#answer(admitted, fresh, results, answers);
+    return undefined;
+  }
+
+  /** Encodes a command without a session. */
+  encodeCommand(command: Uint8Array): Uint8Array {
+    const payload = this.#machine.encodeCommand?.(command) ?? command;
+    return encodeSessionCommand({ type: "plain", payload });
+  }
+
+  checkCommand(payload: Uint8Array): void {
+    if (this.#machine.checkCommand === undefined) return;
+    const command = decodeSessionCommand(payload);
+    if (command !== undefined && "payload" in command) this.#machine.checkCommand(command.payload);
+  }
+
+  writesIn(bytes: Uint8Array): number {
+    if (this.#machine.writesIn === undefined) return 1;
+    const payload = payloadIn(bytes);
+    return payload === undefined ? 1 : this.#machine.writesIn(payload);
+  }
+
+  /** A client needs a session to delete something, and the number of sessions is limited. */
+  whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
+    const command = decodeSessionCommand(payload);
+    if (command === undefined) return "refuse";
+    return "payload" in command ? whenDiskIsFull(this.#machine, command.payload) : "accept";
+  }
+
+  query(
+    query: Query,
+    index?: LogIndex,
+    agreedTime?: AgreedTime,
+  ): Answer | Wait | Promise<Answer | Wait> {
+    return this.#machine.query(query, index, agreedTime);
+  }
+
+  /** Returns the sessions as they are now, and the snapshot of the inner state machine. */
+  snapshot(): AsyncIterable<Uint8Array> {
+    this.#table.save();
+    const inner = this.#machine.snapshot();
+    return this.#isShared ? inner : concatenate(this.#tables.snapshot(), inner);
+  }
+
+  /**
+   * Replaces the state by that of a snapshot. Rejects with `RAFT_FORMAT_VERSION`, `RAFT_CORRUPT` or the error of the
+   * inner state machine. The sessions are unchanged then.
+   */
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    if (this.#isShared) {
+      await this.#machine.restore(chunks);
+    } else {
+      const { first, rest } = splitSnapshots(chunks);
+      const tables = memoryTables();
+      const saved = savedSessionsIn<Result>(tables);
+      const marks = savedMarksIn(tables);
+      await tables.restore(first);
+      await this.#machine.restore(rest);
+      this.#tables = tables;
+      this.#saved = saved;
+      this.#marks = marks;
+    }
+    await this.#load();
+  }
+
+  async #load(): Promise<void> {
+    this.#table = await SessionTable.load(this.#saved);
+    this.#timeline.load(this.#marks);
+  }
+
+  /** Adds the result of each command to `answers`. `results` are those of the `fresh` commands, in the same order. */
+  #answer(
+    admitted: readonly Admitted<Result>[],
+    fresh: readonly AppliedCommand[],
+    results: readonly Result[],
+    answers: LoggedResult<Result>[],
+  ): void {
+    if (results.length !== fresh.length) {
+      const text = `the state machine returned ${results.length} results for ${fresh.length} commands`;
+      throw new RangeError(text);
+    }
+    let next = 0;
+    for (const outcome of admitted) {
+      if (outcome.type === "plain") answers.push(results[next++] as Result);
+      else if (outcome.type !== "applied") answers.push(outcome);
+      else if (outcome.index !== fresh[next]?.index) answers.push(this.#table.answerOf(outcome));
+      else answers.push(this.#record(outcome, results[next++] as Result));
+    }
+    this.#table.endBatch();
+  }
+
+  #record(record: CachedResult<Result>, result: Result): SessionResult<Result> {
+    if (!this.#isProvisional(result)) return this.#table.fill(record, this.#keep(result));
+    makeVoid(record);
+    return { type: "applied", index: record.index, result: this.#keep(result) };
+  }
+
+  /** Decides what happens to a command. Adds it to `fresh` if the state machine must execute it. Returns `undefined` for a copy of a command in `fresh`. */
+  #admit(command: AppliedCommand, fresh: AppliedCommand[]): Admitted<Result> | undefined {
+    const decoded = decodeSessionCommand(command.payload);
+    // Such a copy must change nothing yet, because the state can be saved before the next batch.
+    if (decoded?.type === "command" && this.#isCopy(decoded, fresh)) return undefined;
+    this.#table.removeIdleSince(command.time - this.#limits.sessionTimeoutMs);
+    if (decoded === undefined) return INVALID;
+    switch (decoded.type) {
+      case "plain":
+        fresh.push(withPayload(command, decoded.payload));
+        return PLAIN;
+      case "open":
+        this.#table.makeRoom(this.#limits.maxSessions);
+        this.#table.add(decoded.sessionKey, command);
+        return { type: "opened", sessionId: command.index };
+      case "close": {
+        const session = this.#find(decoded);
+        if (session !== undefined) this.#table.remove(session);
+        return CLOSED;
+      }
+      case "command":
+        return this.#admitOnce(decoded, command, fresh);
+    }
+  }
+
+  /** Finds a session by its id and key. In another log, the same id belongs to another client. */
+  #find({ sessionId, sessionKey }: SessionReference): Session<Result> | undefined {
+    const session = this.#table.get(sessionId);
+    return session?.key === sessionKey ? session : undefined;
+  }
+
+  #isCopy(decoded: NumberedCommand, fresh: readonly AppliedCommand[]): boolean {
+    const first = this.#find(decoded)?.results?.get(decoded.sequence);
+    return first !== undefined && first.index >= (fresh[0]?.index ?? Infinity);
+  }
+
+  #admitOnce(
+    decoded: NumberedCommand,
+    command: AppliedCommand,
+    fresh: AppliedCommand[],
+  ): Refused | CachedResult<Result> {
+    const { sequence, lowestOutstanding, payload } = decoded;
+    const found = this.#find(decoded);
+    if (found === undefined) return EXPIRED;
+
+    const results = this.#table.touch(found, command, lowestOutstanding);
+    const first = results.get(sequence);
+    if (first !== undefined && !isVoid(first)) return first;
+    if (sequence < results.lowest) return FORGOTTEN;
+    // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest
+    // number is always accepted.
+    if (sequence - results.lowest >= this.#limits.maxResultsPerSession) return WINDOW_FULL;
+
+    fresh.push(withPayload(command, payload));
+    return this.#table.begin(results, sequence, command.index);
+  }
+}
+
+/** Returns a function that stamps the payload within a session command. */
+function forSessions(stamp: Stamper | undefined): Stamper | undefined {
+  if (stamp === undefined) return undefined;
+  return (bytes) => {
+    const command = decodeSessionCommand(bytes);
+    if (command === undefined || !("payload" in command)) return bytes;
+    return encodeSessionCommand({ ...command, payload: stamp(command.payload) });
+  };
+}
+
+function withPayload({ index, term, time }: AppliedCommand, payload: Uint8Array): AppliedCommand {
+  return { index, term, time, payload };
+}
+
+/**
+ * Concatenates two streams. Both are started at the first step, because a state machine may capture its state as late
+ * as that.
+ */
+async function* concatenate(
+  head: AsyncIterable<Uint8Array>,
+  tail: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  const chunks = tail[Symbol.asyncIterator]();
+  const first = chunks.next();
+  // An error is thrown when `first` is awaited below. Until then, it must not count as an unhandled rejection.
+  first.catch(() => undefined);
+  try {
+    yield* head;
+    for (let step = await first; step.done !== true; step = await chunks.next()) yield step.value;
+  } finally {
+    await chunks.return?.();
+  }
+}

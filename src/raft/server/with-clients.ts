@@ -1,0 +1,168 @@
+/** Lets a state machine serve clients: adds client sessions to it, and answers client connections. */
+
+import { clockMethods, systemClock } from "../interfaces/clock.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { stateMachineMethods } from "../interfaces/state-machine.ts";
+import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
+import { packSessionResult, payloadIn } from "../protocol/sessions.ts";
+import {
+  anyFunction,
+  checkOptions,
+  hasMethods,
+  integer,
+  spreadGroup,
+  throwIfInvalid,
+} from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import { serveClient } from "./server.ts";
+import type { ClientHost, ClientServerOptions } from "./server.ts";
+import { sessionRules, withSessions } from "./sessions.ts";
+import type { SessionOptions } from "./sessions.ts";
+import { Timeline } from "./timeline.ts";
+
+/** Options of every member that serves clients. The session options must be the same on every member; see `SessionOptions`. */
+export interface ServerOptions extends Omit<
+  SessionOptions<unknown>,
+  "keep" | "isProvisional" | "applyEach"
+> {
+  /** Used to send the responses of one turn together. Default: the system clock. */
+  readonly clock?: Clock | undefined;
+  /**
+   * Maximum number of unanswered requests per client connection. Default 1024.
+   *
+   * @internal
+   */
+  readonly maxOutstanding?: number | undefined;
+}
+
+/** Options for `withClients`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
+export interface WithClientsOptions<Query = unknown> extends ServerOptions {
+  /**
+   * Checks the query of a client, and returns it for the state machine. It refuses a query by throwing a `RaftError`, which the client
+   * receives. Default: the state machine gets every query.
+   */
+  readonly parseQuery?: ((value: unknown) => Query) | undefined;
+}
+
+export const serverRules: Rules<keyof ServerOptions> = {
+  clock: hasMethods(...clockMethods),
+  maxOutstanding: integer(1),
+  tables: hasMethods("table", "snapshot", "restore"),
+  ...sessionRules,
+};
+
+const rules: Rules<keyof WithClientsOptions> = {
+  ...serverRules,
+  parseQuery: anyFunction,
+};
+
+/** The options `stateMachine` and `onClient` of `RaftNode.start`. */
+export interface MachineWithClients<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+  Command extends Uint8Array = Uint8Array,
+> {
+  /** The state machine with the sessions of clients, which make a repeated command take effect once. */
+  readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
+  /** Serves the connection of a client. */
+  readonly onClient: (host: ClientHost<Query>, connection: Connection) => ConnectionHandler;
+}
+
+/**
+ * Lets clients use a state machine: `RaftClient` sends it commands and queries, from any process.
+ *
+ * ```ts
+ * const node = await RaftNode.start({ ...options, ...withClients(new Counter()) });
+ * ```
+ *
+ * A member has one state machine: `RaftNode.start` refuses options into which a second one was spread.
+ *
+ * **Results and answers must be plain data** of at most 8 MiB and 500 levels: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
+ * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
+ * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine or `parseQuery` should check them, because a
+ * client can send any query.
+ *
+ * `RaftNode.propose` and `RaftNode.read` work as usual. Their results and answers can be any data.
+ *
+ * **A state machine that keeps its state on disk** needs the option `tables`, so that sessions are saved together with its state:
+ *
+ * ```ts
+ * const tables = levelTables("data/n1/state");
+ * const options = withClients(new Phonebook(tables), { tables });
+ * ```
+ *
+ * Throws `RAFT_INVALID_OPTION`.
+ */
+export function withClients<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+  stateMachine: StateMachine<Result, Query, Answer, Command>,
+  options: WithClientsOptions<Query> = {},
+): MachineWithClients<Result, Query, Answer, Command> {
+  throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
+  checkOptions(options, rules);
+  return withHooks(stateMachine, options);
+}
+
+/**
+ * Settings that only the store needs (see docs/architecture.md). With hooks, all results and answers must be plain data of at most 8 MiB that
+ * never changes. Then only the member that sends an object encodes it, instead of every member at once.
+ */
+interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {
+  /** Called once for a node, when its first client connects. */
+  readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
+  /**
+   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw, whatever the bytes
+   * are. By default, none can.
+   */
+  readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
+}
+
+type OwnServer<Query> = Pick<
+  ClientServerOptions<Query>,
+  "parseQuery" | "rewriter" | "rights" | "errorIn"
+>;
+
+/** Like `withClients`, for valid options. */
+export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
+  stateMachine: StateMachine<Result, Query, Answer, Command>,
+  options: WithClientsOptions<Query>,
+  given?: Hooks<Result, Query>,
+): MachineWithClients<Result, Query, Answer, Command> {
+  const { serverOf, canWait, ...hooks } = given ?? {};
+  const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
+  const encode = given === undefined ? encodeResult : encodeImmutable;
+  const timeline = new Timeline();
+  const server = {
+    clock,
+    maxOutstanding,
+    timeline,
+    parseQuery: (value: unknown) =>
+      parseQuery === undefined ? (value as Query) : parseQuery(value),
+    // The result in it was encoded when the session kept it.
+    toPlain: packSessionResult,
+    answerToPlain: encode,
+    writesIn: (bytes: Uint8Array): number => machine.writesIn?.(bytes) ?? 1,
+    canWait:
+      canWait &&
+      ((bytes: Uint8Array) => {
+        const command = payloadIn(bytes);
+        return command !== undefined && canWait(command);
+      }),
+  };
+  const keep = (result: Result): Result => encode(result) as Result;
+  const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline);
+  type Server = Omit<typeof server, "parseQuery"> & OwnServer<Query>;
+  const servers = new WeakMap<object, Server>();
+  const serverFor = (host: ClientHost<Query>): Server => {
+    const found = servers.get(host) ?? { ...server, ...serverOf?.(host) };
+    servers.set(host, found);
+    return found;
+  };
+  return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
+    // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
+    stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
+    onClient: (host, connection) => serveClient(host, connection, serverFor(host)),
+  });
+}

@@ -1,0 +1,244 @@
+/**
+ * The bytes of a segment: a header in a page of its own, then records up to the first bytes that are not one.
+ *
+ * ```
+ * header:  a block with [version, number, cluster, member, store id, state machine]
+ * record:  | crc32 | crc32 of the rest | length | number (8) | position of the entries | changes | entries | zeros up to 8 bytes |
+ * ```
+ *
+ * The first checksum of a record covers its other numbers, and starts with the checksum of the segment's header. So records
+ * that a reused file had before are not valid, and the start of a record can be recognized without reading the rest.
+ *
+ * Each write makes one `Change`, and a record has one or more.
+ */
+
+import { crc32 } from "node:zlib";
+import { RaftError } from "../../errors.ts";
+import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
+import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
+import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
+import { version as packageVersion } from "../../util/version.ts";
+import type { FoundingRecord } from "../../core/founding.ts";
+import type {
+  EntryId,
+  HardState,
+  LoggedConfiguration,
+  LogIndex,
+  SnapshotMeta,
+  TermRun,
+} from "../../core/types.ts";
+
+/** The header has a page of its own, so that no later write touches it. */
+export const HEADER_BYTES = 4096;
+/** Version of the files of the log. A build that raises it must still read this one; see docs/versions.md. */
+const VERSION = 13;
+const RECORD_HEADER_BYTES = 24;
+const ALIGNMENT = 8;
+const ZEROS = Buffer.alloc(64 * 1024);
+
+/** Identifies a segment and the log to which it belongs. */
+export interface SegmentHeader {
+  /** Segments have consecutive numbers from 1. */
+  readonly number: number;
+  readonly clusterId: string;
+  /** Name of the member. */
+  readonly name: string;
+  readonly storeId: string;
+  /** Name of the state machine. */
+  readonly stateMachine: string;
+}
+
+/** The current snapshot, and the file with its chunks. */
+export interface SnapshotMark {
+  readonly meta: SnapshotMeta;
+  /** Number of the file, or 0 if the snapshot has no chunks. */
+  readonly number: number;
+  readonly chunks: number;
+}
+
+/** Everything that a start needs to know about the log besides its entries. */
+export interface Checkpoint {
+  readonly hardState: HardState;
+  readonly founding: FoundingRecord | undefined;
+  readonly snapshot: SnapshotMark;
+  readonly compacted: EntryId;
+  readonly lastIndex: LogIndex;
+  /** The terms of the entries after `compacted`. */
+  readonly runs: readonly TermRun[];
+  /** The configurations after the snapshot. */
+  readonly configurations: readonly LoggedConfiguration[];
+}
+
+/** A change of the log. Its parts take effect in this order. */
+export interface Change {
+  /** Repeats the state at the start of each segment, because earlier segments can be removed. */
+  readonly checkpoint?: Checkpoint | undefined;
+  readonly founding?: FoundingRecord | undefined;
+  /** Removes the entries at this index and above. */
+  readonly truncateFrom?: LogIndex | undefined;
+  readonly snapshot?: SnapshotMark | undefined;
+  /** Entries to append, encoded one after the other. */
+  readonly entries?: Uint8Array | undefined;
+  /** Forgets the entries up to and including this one. */
+  readonly compactTo?: EntryId | undefined;
+  readonly hardState?: HardState | undefined;
+}
+
+export function encodeHeader(header: SegmentHeader): Uint8Array {
+  const { number, clusterId, name, storeId, stateMachine } = header;
+  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storeId, stateMachine]));
+  if (bytes.length > HEADER_BYTES)
+    throw new RangeError("the names of the cluster and the member are too long");
+  return bytes;
+}
+
+/** Returns `undefined` if the header is damaged. Throws `RAFT_FORMAT_VERSION` if another version of the library has written it. */
+export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
+  const body = bodyIn(bytes);
+  if (body === undefined) return undefined;
+  const [version, number, clusterId, name, storeId, stateMachine] = arrayFrom(decode(body));
+  if (version !== VERSION) {
+    throw new RaftError(
+      "RAFT_FORMAT_VERSION",
+      `the log has format version ${naturalFrom(version)}, but quorate ${packageVersion()} reads only version ${VERSION}: start the version that has written it`,
+    );
+  }
+  return {
+    number: naturalFrom(number),
+    clusterId: stringFrom(clusterId),
+    name: stringFrom(name),
+    storeId: stringFrom(storeId),
+    stateMachine: stringFrom(stateMachine),
+  };
+}
+
+/** Returns the start value for the checksums of the records in a segment. `header` is its first block. */
+export function seedOf(header: Uint8Array): number {
+  return readUint32(header, 0);
+}
+
+/** Encodes a record, which is not valid before `seal`. Uses `buffer` if the record fits. */
+export function encodeRecord(buffer: Buffer, number: number, changes: readonly Change[]): Buffer {
+  const fields = encode(changes.map(fieldsOf));
+  const entriesAt = RECORD_HEADER_BYTES + fields.length;
+  const end = changes.reduce((sum, { entries }) => sum + (entries?.length ?? 0), entriesAt);
+  const size = aligned(end);
+  const bytes = size <= buffer.length ? buffer.subarray(0, size) : Buffer.allocUnsafeSlow(size);
+  bytes.set(fields, RECORD_HEADER_BYTES);
+  let at = entriesAt;
+  for (const { entries } of changes) {
+    if (entries === undefined) continue;
+    bytes.set(entries, at);
+    at += entries.length;
+  }
+  bytes.fill(0, end);
+  writeUint32(bytes, 4, crc32(bytes.subarray(RECORD_HEADER_BYTES, end)));
+  writeUint32(bytes, 8, end);
+  writeInteger(bytes, 12, number);
+  writeUint32(bytes, 20, entriesAt);
+  return bytes;
+}
+
+/** Returns the distance from the start of a record to its entries. */
+export function entriesOffset(record: Uint8Array): number {
+  return readUint32(record, 20);
+}
+
+/** Makes an encoded record valid in the segment with this start value. */
+export function seal(record: Uint8Array, seed: number): void {
+  writeUint32(record, 0, crc32(record.subarray(4, RECORD_HEADER_BYTES), seed));
+}
+
+/** A record in a segment. */
+export interface FoundRecord {
+  readonly number: number;
+  readonly changes: readonly Change[];
+  /** Position of the entries, which follow one after the other. */
+  readonly entriesAt: number;
+  /** Position of the next record. */
+  readonly next: number;
+}
+
+/** Returns the record at `at`, or `undefined` if there is no complete one. */
+export function recordAt(bytes: Uint8Array, at: number, seed: number): FoundRecord | undefined {
+  if (!isHeaderAt(bytes, at, seed)) return undefined;
+  const begin = at + RECORD_HEADER_BYTES;
+  const end = at + readUint32(bytes, at + 8);
+  if (end > bytes.length || readUint32(bytes, at + 4) !== crc32(bytes.subarray(begin, end)))
+    return undefined;
+  const entriesAt = at + readUint32(bytes, at + 20);
+  const changes = changesIn(bytes.subarray(begin, entriesAt), bytes.subarray(entriesAt, end));
+  return { number: readInteger(bytes, at + 12), changes, entriesAt, next: aligned(end) };
+}
+
+/**
+ * Returns the position of a record that begins behind `from`, where the record after `last` is missing or incomplete. Only its
+ * header is known to be intact. Records are written one at a time, so a crash cannot cause this. Compares numbers first, so that
+ * few checksums are computed. `last` is 0 if it is unknown.
+ */
+export function nextHeaderAfter(
+  bytes: Uint8Array,
+  from: number,
+  { seed, last }: { readonly seed: number; readonly last: number },
+): number | undefined {
+  const most = last === 0 ? Infinity : last + 1 + (bytes.length - from) / RECORD_HEADER_BYTES;
+  const end = Math.min(bytes.length - RECORD_HEADER_BYTES, endOfData(bytes));
+  for (let at = from + ALIGNMENT; at <= end; at += ALIGNMENT) {
+    const number = readInteger(bytes, at + 12);
+    if (number > last && number <= most && isHeaderAt(bytes, at, seed)) return at;
+  }
+  return undefined;
+}
+
+/**
+ * Returns a position after which there are only zeros, which contain no header. Most of a new segment is zeros, and native code skips
+ * them much faster.
+ */
+function endOfData(bytes: Uint8Array): number {
+  let end = bytes.length;
+  while (end > 0) {
+    const start = Math.max(0, end - ZEROS.length);
+    // Not `compare` with ranges, which Deno 2.9 refuses.
+    if (!ZEROS.subarray(0, end - start).equals(bytes.subarray(start, end))) break;
+    end = start;
+  }
+  return end;
+}
+
+function isHeaderAt(bytes: Uint8Array, at: number, seed: number): boolean {
+  const end = at + RECORD_HEADER_BYTES;
+  return end <= bytes.length && readUint32(bytes, at) === crc32(bytes.subarray(at + 4, end), seed);
+}
+
+/** The fields of a change, with the size of its entries instead of their bytes. An array is shorter than an object. */
+type Fields = readonly [
+  size: number,
+  Change["hardState"],
+  Change["truncateFrom"],
+  Change["compactTo"],
+  Change["snapshot"],
+  Change["founding"],
+  Change["checkpoint"],
+];
+
+function fieldsOf(change: Change): Fields {
+  const { entries, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint } = change;
+  const size = entries?.length ?? 0;
+  return [size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint];
+}
+
+/** The checksum has shown that these are the bytes of `encodeRecord`, so the types are not checked again. */
+function changesIn(fields: Uint8Array, allEntries: Uint8Array): readonly Change[] {
+  let end = 0;
+  return (decode(fields) as readonly Fields[]).map(
+    ([size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint]) => {
+      end += size;
+      const entries = size === 0 ? undefined : allEntries.subarray(end - size, end);
+      return { checkpoint, founding, truncateFrom, snapshot, entries, compactTo, hardState };
+    },
+  );
+}
+
+function aligned(bytes: number): number {
+  return Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
+}

@@ -1,0 +1,194 @@
+/**
+ * Returns the space of deleted and overwritten records in a LevelDB database. LevelDB does so only when much is written near them,
+ * which may never happen.
+ *
+ * The keys are cut into slices where the files of the database begin. A probe compares the first records of a slice with the space that
+ * they take on the disk. So nothing has to be remembered about deletes, also not across a restart. Slices are compacted one at a time,
+ * because a compaction needs room for its result.
+ */
+
+import { systemClock } from "../interfaces/clock.ts";
+import type { ReclaimEffort } from "../interfaces/state-machine.ts";
+import { iteratorOf } from "./level-database.ts";
+import type { Opened } from "./level-database.ts";
+
+const BINARY = { keyEncoding: "buffer" } as const;
+/** No key has this byte, because keys are UTF-8. */
+const END = Buffer.of(0xff);
+
+/** Maximum size of the records of a probe. A single record can be larger. */
+const PROBE_BYTES = 64 * 1024;
+const PROBE_RECORDS = 1000;
+/** LevelDB knows sizes only by the block, in each of its levels. */
+const TOLERANCE_BYTES = 32 * 1024;
+
+/** A slice is compacted if this share of it is garbage. */
+const MIN_SLICE_SHARE = 0.3;
+/** Nothing is compacted unless these slices have so much garbage together, and this share of the database. */
+const MIN_GARBAGE_BYTES = 4 * 1024 * 1024;
+const MIN_DATABASE_SHARE = 0.1;
+
+/** After probes, the next ones wait so many times as long as these took. */
+const PAUSE_FACTORS = { usual: 20, urgent: 3, thorough: 0 } as const;
+/** Maximum time in milliseconds that counts for one probe. */
+const MAX_PROBE_MS = 2;
+/** Maximum duration in milliseconds of one part of a sweep. Probes find large deletes in between. */
+const SWEEP_MS = 5000;
+
+/** A compaction waits so many times, for so many milliseconds each, until short reads have ended. */
+const READER_ATTEMPTS = 20;
+const READER_WAIT_MS = 10;
+
+interface Slice {
+  readonly start: Buffer;
+  readonly end: Buffer;
+}
+
+export class Garbage {
+  readonly #database: Opened["database"];
+  /** Number of batches so far, and its value when the last probes and the last sweep began. */
+  #batches = 0;
+  #probed = -1;
+  #swept = -1;
+  #probes = { endedAt: 0, durationMs: 0 };
+  /** The slices that the current sweep has not compacted yet. */
+  #unswept: Slice[] = [];
+  /** The open iterators. */
+  readonly #readers = new Set<object>();
+  #running: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(database: Opened["database"]) {
+    this.#database = database;
+  }
+
+  onBatch(): void {
+    this.#batches += 1;
+  }
+
+  onReading(iterator: object): void {
+    this.#readers.add(iterator);
+  }
+
+  onRead(iterator: object): void {
+    this.#readers.delete(iterator);
+  }
+
+  /**
+   * Compacts the slices in which probes find much garbage. With the effort `"thorough"`, it then compacts all slices, because probes can
+   * miss garbage: it may be scattered, or lie next to records that compress well.
+   */
+  collect(effort: ReclaimEffort): Promise<void> {
+    const collecting = this.#running.then(async () => {
+      const { endedAt, durationMs } = this.#probes;
+      if (systemClock.now() >= endedAt + PAUSE_FACTORS[effort] * durationMs)
+        await this.#compactWorst();
+      if (effort === "thorough") await this.#sweep();
+    });
+    this.#running = collecting.catch(() => undefined);
+    return collecting;
+  }
+
+  /** Resolves when the current compaction has ended. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#running;
+  }
+
+  /**
+   * An iterator keeps all files that the database had when it was opened, so a compaction would only take more space. Waits for the open
+   * ones. Returns `false` if one stays open, such as that of a backup.
+   */
+  async #awaitReaders(): Promise<boolean> {
+    const open = [...this.#readers];
+    for (let attempt = 0; open.some((iterator) => this.#readers.has(iterator)); attempt += 1) {
+      if (attempt === READER_ATTEMPTS) return false;
+      await new Promise<void>((resolve) => systemClock.setTimer(READER_WAIT_MS, resolve));
+    }
+    return true;
+  }
+
+  async #compactWorst(): Promise<void> {
+    const batches = this.#batches;
+    if (this.#probed === batches) return;
+    const startedAt = systemClock.now();
+    const worst: Slice[] = [];
+    let garbageBytes = 0;
+    let totalBytes = 0;
+    const slices = this.#slices();
+    for (const slice of slices) {
+      if (this.#isClosed) return;
+      const bytes = await this.#sizeOf(slice);
+      const share = bytes > TOLERANCE_BYTES ? await this.#garbageShareOf(slice) : 0;
+      totalBytes += bytes;
+      if (share < MIN_SLICE_SHARE) continue;
+      worst.push(slice);
+      garbageBytes += share * bytes;
+    }
+    const now = systemClock.now();
+    // A probe is slow once after many deletes, and on a busy machine. That must not delay the next ones for minutes.
+    const durationMs = Math.min(now - startedAt, MAX_PROBE_MS * slices.length + 250);
+    this.#probes = { endedAt: now, durationMs };
+    if (garbageBytes >= Math.max(MIN_GARBAGE_BYTES, MIN_DATABASE_SHARE * totalBytes)) {
+      for (const slice of worst) if (!(await this.#compact(slice))) return;
+    }
+    this.#probed = batches;
+  }
+
+  async #sweep(): Promise<void> {
+    if (this.#unswept.length === 0 && this.#swept < this.#batches) {
+      this.#swept = this.#batches;
+      this.#unswept = this.#slices().toReversed();
+    }
+    const deadline = systemClock.now() + SWEEP_MS;
+    for (let slice = this.#unswept.at(-1); slice !== undefined; slice = this.#unswept.at(-1)) {
+      if (systemClock.now() > deadline || !(await this.#compact(slice))) return;
+      this.#unswept.pop();
+    }
+  }
+
+  /** The list of files is a text for people. If a key in it is misread, only the slices are different. */
+  #slices(): readonly Slice[] {
+    const files = this.#database.getProperty("leveldb.sstables");
+    const starts = [...files.matchAll(/^ \d+:\d+\['(.*?)' @ \d+ : \d+ \.\. /gm)]
+      .map(([, key = ""]) => key.replaceAll(/\\x([\da-f]{2})/g, (_, hex: string) => byteOf(hex)))
+      .toSorted()
+      .map((key) => Buffer.from(key, "latin1"));
+    return starts.map((start, at) => ({ start, end: starts[at + 1] ?? END }));
+  }
+
+  #sizeOf({ start, end }: Slice): Promise<number> {
+    return this.#database.approximateSize(start, end, BINARY);
+  }
+
+  async #garbageShareOf({ start, end }: Slice): Promise<number> {
+    const range = { ...BINARY, gte: start, lt: end, highWaterMarkBytes: PROBE_BYTES };
+    const iterator = iteratorOf<Buffer>(this.#database, range);
+    try {
+      const records = await iterator.nextv(PROBE_RECORDS);
+      const [next] = await iterator.nextv(1);
+      let liveBytes = TOLERANCE_BYTES;
+      for (const [key, value] of records) liveBytes += key.length + value.length;
+      const bytes = await this.#sizeOf({ start, end: next?.[0] ?? end });
+      return Math.max(0, 1 - liveBytes / bytes);
+    } finally {
+      await iterator.close();
+    }
+  }
+
+  /** Returns `false` if that is not possible now. */
+  async #compact(slice: Slice): Promise<boolean> {
+    if (this.#isClosed) return false;
+    // The compaction of an earlier slice has often emptied this one, too.
+    if ((await this.#sizeOf(slice)) <= TOLERANCE_BYTES) return true;
+    if (!(await this.#awaitReaders())) return false;
+    // LevelDB rewrites a file of its last level only if a newer file overlaps it. So this deletes a key that cannot exist.
+    await this.#database.del(Buffer.concat([slice.start, Buffer.of(0), END]), BINARY);
+    await this.#database.compactRange(slice.start, slice.end, BINARY);
+    return true;
+  }
+}
+
+function byteOf(hex: string): string {
+  return String.fromCharCode(Number.parseInt(hex, 16));
+}

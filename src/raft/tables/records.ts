@@ -1,0 +1,221 @@
+/**
+ * Records of tables in databases and snapshots. The path of a record is the name of its table, a slash, and the encoded key.
+ *
+ * A snapshot is a stream of blocks: the format, then blocks of [path, value, path, value ...], then an empty block.
+ */
+
+import { RaftError } from "../errors.ts";
+import { format, throwIfInvalid } from "../util/check-options.ts";
+import { arrayFrom, decode, encode, malformed } from "../codec/msgpack.ts";
+import { BlockReader, encodeBlocks, readingSnapshot } from "../codec/blocks.ts";
+import { compareText } from "../codec/text.ts";
+import type { ReclaimEffort } from "../interfaces/state-machine.ts";
+
+/** The path and the value of a record. */
+export type TableRecord = readonly [path: string, value: Uint8Array];
+
+/** One change of a batch. Without a value, it deletes the key. */
+export type TableChange = readonly [key: string, value: Uint8Array | undefined];
+
+/**
+ * A sorted map of strings to bytes on a disk, in which durable tables keep their records.
+ *
+ * LevelDB in production, and a simulated disk in tests.
+ *
+ * - Batches are atomic: after a crash, all changes of a batch are there or none.
+ * - A crash keeps the batches up to some point and loses all later ones. No batch is lost that was synced, or that came before a
+ *   synced one.
+ * - After a failed batch, the caller only calls `close`. The batch may be there when the store is opened again.
+ *
+ * There is never more than one batch at a time. Reads can run at the same time. The keys are sorted by their UTF-8 bytes.
+ */
+export interface TableStore {
+  /**
+   * Opens or creates the store. With `isNew`, it is empty, whatever was there. Rejects with `RAFT_LOCKED` if another process has opened
+   * it, and with `RAFT_CORRUPT` if the data is damaged. Nothing stays open after a rejection.
+   */
+  open(options: { readonly isNew: boolean }): Promise<void>;
+  /** Blocks the event loop while it reads from the disk. */
+  get(key: string): Uint8Array | undefined;
+  /** Yields the records of a range in pages of a few hundred, as they are when the first page is requested. */
+  pages(range: StoreKeys): AsyncGenerator<readonly TableRecord[]>;
+  /**
+   * Writes all changes as one batch. With `sync`, resolves when it and all earlier ones are on disk. It takes time
+   * to compute the changes, so the store lets the event loop handle other events in between.
+   */
+  batch(changes: Iterable<TableChange>, options: { readonly sync: boolean }): Promise<void>;
+  /** Deletes the keys of a range, in any number of unsynced batches. */
+  clear(range: Omit<StoreKeys, "reverse">): Promise<void>;
+  /** See `DurableState.reclaim`. */
+  reclaim?(effort: ReclaimEffort): Promise<void>;
+  /** Waits for calls in progress. Calls after the first have no effect. */
+  close(): Promise<void>;
+}
+
+export interface StoreKeys {
+  /** Inclusive. */
+  readonly start: string;
+  /** Exclusive. */
+  readonly end: string;
+  readonly reverse: boolean;
+  /** Also looks up each key as `get` does. A record that is not found in this way gets an invalid value. Not for a reverse range. */
+  readonly looksUp?: boolean;
+}
+
+const FORMAT = "quorate-tables";
+const VERSION = 2;
+
+/** The last block. */
+const END = encode([]);
+
+/** Maximum number of records in a block. */
+const BLOCK_RECORDS = 256;
+/** A block ends with the record that makes it at least this large. */
+const BLOCK_BYTES = 64 * 1024;
+
+/** Code units from here on have another order in UTF-8 than in UTF-16. */
+const FIRST_SPECIAL = 0xd800;
+const HAS_SPECIAL = /[\ud800-\uffff]/;
+
+/**
+ * Encodes a key so that the order of its UTF-8 bytes is that of the UTF-16 code units of the key. Only code units from U+D800 on
+ * change, which belong to emojis and rare characters. Each of them becomes a character of its own.
+ */
+export function encodeKey(key: string): string {
+  if (!HAS_SPECIAL.test(key)) return key;
+  let encoded = "";
+  for (let at = 0; at < key.length; at += 1) {
+    const unit = key.charCodeAt(at);
+    encoded +=
+      unit < FIRST_SPECIAL
+        ? key.charAt(at)
+        : String.fromCodePoint(0x10000 + (unit - FIRST_SPECIAL));
+  }
+  return encoded;
+}
+
+export function decodeKey(encoded: string): string {
+  if (!HAS_SPECIAL.test(encoded)) return encoded;
+  let key = "";
+  for (const character of encoded) {
+    const point = character.codePointAt(0) ?? 0;
+    key += point < 0x10000 ? character : String.fromCharCode(point - 0x10000 + FIRST_SPECIAL);
+  }
+  return key;
+}
+
+/**
+ * Throws `RAFT_INVALID_OPTION` if a new table cannot have this name. A second table with the same name would take the place of the
+ * first one, whose changes would then be lost.
+ */
+export function checkTableName(name: string, tables: ReadonlyMap<string, unknown>): void {
+  if (!/^[a-z-]+$/.test(name))
+    throwIfInvalid([`the name of a table has only a-z and hyphens, unlike ${format(name)}`]);
+  if (tables.has(name))
+    throwIfInvalid([`there is already a table ${format(name)}: choose another name`]);
+}
+
+/** Compares names of tables in the order of the paths. */
+export function compareTables(left: string, right: string): number {
+  return compareText(`${left}/`, `${right}/`);
+}
+
+/** Splits a path into the name of the table and the encoded key. */
+export function splitPath(path: string): readonly [table: string, encodedKey: string] {
+  const slash = path.indexOf("/");
+  if (slash < 1) throw malformed("record of a table");
+  return [path.slice(0, slash), path.slice(slash + 1)];
+}
+
+/** Returns the error for a snapshot with a table that the state machine does not have. Usually, a newer version has written it. */
+export function unknownTable(name: string): RaftError {
+  const text = `the snapshot has a table ${format(name)}, which this version of the state machine does not know`;
+  return new RaftError(
+    "RAFT_FORMAT_VERSION",
+    `${text}: start the version that the other members have`,
+  );
+}
+
+/** Encodes a snapshot. Requests the first page when its first chunk is requested. There must be a page, which can be empty. */
+export function encodeSnapshot(
+  pages: AsyncIterable<readonly TableRecord[]> | Iterable<readonly TableRecord[]>,
+): AsyncGenerator<Uint8Array> {
+  return encodeBlocks(blocksOf(pages));
+}
+
+/** Yields the records of a snapshot in blocks. Throws `RAFT_FORMAT_VERSION` or `RAFT_CORRUPT` if it is invalid. */
+export async function* decodeSnapshot(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<readonly TableRecord[]> {
+  const reader = new BlockReader(chunks, "the snapshot");
+  await readingSnapshot(readHeader(reader));
+  for (let last = ""; ;) {
+    const records = await readingSnapshot(readRecords(reader, last));
+    const end = records.at(-1);
+    if (end === undefined) return await reader.end();
+    yield records;
+    [last] = end;
+  }
+}
+
+/** Splits a snapshot of tables from the bytes that follow it. `rest` can be read after `first` has ended. */
+export function splitSnapshots(chunks: AsyncIterable<Uint8Array>): {
+  readonly first: AsyncGenerator<Uint8Array>;
+  readonly rest: AsyncGenerator<Uint8Array>;
+} {
+  const reader = new BlockReader(chunks, "the snapshot");
+  const blocks = async function* (): AsyncGenerator<Uint8Array> {
+    for (let block = await reader.read(); ; block = await reader.read()) {
+      yield block;
+      if (Buffer.compare(block, END) === 0) return;
+    }
+  };
+  return { first: encodeBlocks(blocks()), rest: reader.rest() };
+}
+
+async function* blocksOf(
+  pages: AsyncIterable<readonly TableRecord[]> | Iterable<readonly TableRecord[]>,
+): AsyncGenerator<Uint8Array> {
+  let fields: unknown[] = [];
+  let bytes = 0;
+  let isFirst = true;
+  for await (const page of pages) {
+    // Not before the first page is requested, because that captures the records.
+    if (isFirst) yield encode([FORMAT, VERSION]);
+    isFirst = false;
+    for (const [path, value] of page) {
+      fields.push(path, value);
+      bytes += path.length + value.length;
+      if (fields.length < 2 * BLOCK_RECORDS && bytes < BLOCK_BYTES) continue;
+      yield encode(fields);
+      fields = [];
+      bytes = 0;
+    }
+  }
+  if (fields.length > 0) yield encode(fields);
+  yield END;
+}
+
+/** Reads the first block. Throws `RAFT_FORMAT_VERSION` if the snapshot has another format or version. */
+async function readHeader(reader: BlockReader): Promise<void> {
+  const header = decode(await reader.read());
+  const [name, version]: readonly unknown[] = Array.isArray(header) ? header : [];
+  if (name === FORMAT && version === VERSION) return;
+  const found = name === FORMAT ? `version ${String(version)}` : "another format";
+  const text = `the snapshot has ${found}; expected version ${VERSION} of ${FORMAT}`;
+  throw new RaftError("RAFT_FORMAT_VERSION", text);
+}
+
+/** Reads a block. Its paths must be in ascending order, beginning after `last`. */
+async function readRecords(reader: BlockReader, last: string): Promise<readonly TableRecord[]> {
+  const fields = arrayFrom(decode(await reader.read()));
+  const records: TableRecord[] = [];
+  for (let at = 0; at < fields.length; at += 2) {
+    const [path, value] = [fields[at], fields[at + 1]];
+    const previous = records.at(-1)?.[0] ?? last;
+    const isValid = typeof path === "string" && path > previous && value instanceof Uint8Array;
+    if (!isValid) throw malformed("record");
+    records.push([path, value]);
+  }
+  return records;
+}

@@ -1,0 +1,160 @@
+/** Opens TCP connections. With credentials, the other side must prove the secret, or show a certificate of our authority. */
+
+import { lookup, type LookupAddress, type LookupOptions } from "node:dns";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { connect as connectTls, type TLSSocket } from "node:tls";
+import { onAbort } from "../util/scope.ts";
+import { parseAddress } from "../util/address.ts";
+import { codeOf, isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { FrameSocket, HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
+import { connectAborted } from "./peers.ts";
+import type { Security, Way } from "./authentication.ts";
+
+export interface DialOptions {
+  readonly security: Security;
+  /** The name of the member that dials. A client has none. */
+  readonly name?: string;
+  readonly clock: Clock;
+  /** Aborting it at any time closes the connection. */
+  readonly controller: AbortController;
+  /** Called when the TCP connection is established, and again after the TLS handshake. */
+  readonly onProgress?: () => void;
+}
+
+/** Aborts `controller` with `RAFT_ABORTED` when `signal` aborts, or now if it already has. The returned function ends this. */
+export function abortWith(
+  signal: AbortSignal,
+  controller: AbortController,
+  address: string,
+): () => void {
+  const abort = (): void => controller.abort(connectAborted(address, signal));
+  if (signal.aborted) abort();
+  return onAbort(signal, abort);
+}
+
+/**
+ * Connects to `address` and returns the result of `greet`, which performs the handshake. Rejects with
+ * `RAFT_CONNECTION_LOST`, `RAFT_HANDSHAKE_REFUSED`, the reason of `controller`, or the error of `greet`, and closes the connection then.
+ */
+export async function dial<Result>(
+  address: string,
+  { security, name, clock, controller, onProgress = () => undefined }: DialOptions,
+  greet: (socket: FrameSocket) => Promise<Result>,
+): Promise<Result> {
+  const { signal } = controller;
+  const late = `no handshake with ${address} within ${HANDSHAKE_TIMEOUT_MS} ms`;
+  const timer = clock.setTimer(HANDSHAKE_TIMEOUT_MS, () =>
+    controller.abort(new RaftError("RAFT_CONNECTION_LOST", late)),
+  );
+  try {
+    const socket = await openAny(security.waysToDial(name), (way) =>
+      openSocket(address, way, signal, onProgress),
+    );
+    const close = (): void => socket.close(signal.reason);
+    signal.addEventListener("abort", close, { once: true });
+    if (signal.aborted) close();
+    return await greet(socket);
+  } catch (error) {
+    controller.abort();
+    throw error;
+  } finally {
+    timer.cancel();
+  }
+}
+
+/** During a change of the secret, the other side may not have the first of two secrets yet. */
+async function openAny(
+  ways: readonly Way[],
+  open: (way: Way) => Promise<FrameSocket>,
+): Promise<FrameSocket> {
+  let refusal: unknown;
+  for (const way of ways) {
+    try {
+      return await open(way);
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_HANDSHAKE_REFUSED")) throw error;
+      refusal = error;
+    }
+  }
+  throw refusal;
+}
+
+async function openSocket(
+  address: string,
+  { kind, options, prove }: Way,
+  signal: AbortSignal,
+  onProgress: () => void,
+): Promise<FrameSocket> {
+  signal.throwIfAborted();
+  const target = { ...parseAddress(address), lookup: lookUpOnce };
+  const socket = kind === "plain" ? connect(target) : connectTls({ ...options, ...target });
+  // `once` listens for errors only until it settles.
+  socket.on("error", () => undefined);
+  socket.once("connect", onProgress);
+  socket.once("secureConnect", onProgress);
+  try {
+    await once(socket, kind === "plain" ? "connect" : "secureConnect", { signal });
+    return new FrameSocket(socket, prove(socket));
+  } catch (cause) {
+    socket.destroy();
+    signal.throwIfAborted();
+    throw failureOf(address, kind, socket, cause);
+  }
+}
+
+function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: unknown): RaftError {
+  const code = codeOf(cause) ?? "";
+  const text = `cannot connect to ${address}`;
+  if (
+    kind === "secret" &&
+    (Boolean((socket as TLSSocket).authorizationError) || isRaftError(cause))
+  )
+    return new RaftError(
+      "RAFT_HANDSHAKE_REFUSED",
+      `${text}: it shows a certificate instead of proving the secret`,
+    );
+  if (kind === "secret" && /^ERR_SSL_.*ALERT/.test(code))
+    return new RaftError(
+      "RAFT_HANDSHAKE_REFUSED",
+      `${text}: it does not accept this secret or token`,
+    );
+  // A server without TLS closes the connection when it receives a TLS handshake. So does one that is killed.
+  const hints = {
+    plain: "",
+    secret: ": has it stopped, or does it have no secret?",
+    certificate: ": has it stopped, or does it not speak TLS?",
+  };
+  const hint = code === "ECONNRESET" ? hints[kind] : "";
+  return new RaftError("RAFT_CONNECTION_LOST", `${text}: ${messageOf(cause)}${hint}`, { cause });
+}
+
+type LookupCallback = (
+  error: NodeJS.ErrnoException | null,
+  address: string | LookupAddress[],
+  family?: number,
+) => void;
+
+/** The callbacks of each lookup in flight, by host and options. */
+const lookups = new Map<string, LookupCallback[]>();
+
+/**
+ * Like `lookup` of Node, but equal calls share one lookup in flight. A lookup cannot be cancelled, and the process cannot
+ * end before it: if a name server does not respond, repeated attempts to connect would otherwise start more and more
+ * lookups.
+ */
+function lookUpOnce(host: string, options: LookupOptions, callback: LookupCallback): void {
+  const key = JSON.stringify([host, options]);
+  const waiting = lookups.get(key);
+  if (waiting !== undefined) {
+    waiting.push(callback);
+    return;
+  }
+  const callbacks = [callback];
+  lookups.set(key, callbacks);
+  lookup(host, options, (...answer) => {
+    lookups.delete(key);
+    for (const each of callbacks) each(...answer);
+  });
+}

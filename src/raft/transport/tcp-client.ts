@@ -1,0 +1,182 @@
+/** Connects clients to members over TCP. Both sides use the same implementation of `Connection`. */
+
+import { RaftError } from "../errors.ts";
+import { clockMethods, systemClock } from "../interfaces/clock.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { checkOptions, hasMethods, identifier, type Rules } from "../util/check-options.ts";
+import { abortWith, dial } from "./dial.ts";
+import { greetAs } from "./handshake.ts";
+import { credentialRules, Security, type Credentials } from "./authentication.ts";
+import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import { frameOf, type Frame } from "./frame.ts";
+import type { FrameSocket } from "./frame-socket.ts";
+import { CLIENT_LIMITS } from "./frame-socket.ts";
+
+/** Options of a `TcpClientLink`. All of them are optional. */
+export interface TcpClientLinkOptions extends Credentials {
+  /** Default: the system clock. */
+  readonly clock?: Clock | undefined;
+  /** Refuses to connect to members of other clusters. By default every cluster is accepted. */
+  readonly clusterId?: string | undefined;
+}
+
+const rules: Rules<keyof TcpClientLinkOptions> = {
+  clock: hasMethods(...clockMethods),
+  // In a handshake, an empty id stands for any cluster, so it is refused here.
+  clusterId: identifier,
+  ...credentialRules,
+};
+
+/** Connects one client to members over TCP. The client closes the link when it is closed itself. */
+export class TcpClientLink implements ClientLink {
+  readonly #options: TcpClientLinkOptions & { readonly clock: Clock };
+  readonly #security: Security;
+  /** One controller for each connection that is open or being opened. */
+  readonly #open = new Set<AbortController>();
+  #closed = false;
+
+  /** Creates a link, without connecting yet. Throws `RAFT_INVALID_OPTION`. */
+  constructor(options: TcpClientLinkOptions = {}) {
+    checkOptions(options, rules);
+    this.#options = { ...options, clock: options.clock ?? systemClock };
+    this.#security = new Security(options, "client");
+  }
+
+  /**
+   * Replaces the secret, the token or the certificates. Connections that rely on a secret or an authority that is no longer listed end,
+   * and the client connects again. Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: Credentials): void {
+    this.#security.update(changes);
+  }
+
+  /**
+   * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if that fails, with the code of the
+   * `PeerRefusal` if the client or the member refuses the other side, with `RAFT_ABORTED` if `signal` aborts, and with
+   * `RAFT_STOPPED` if the link is closed. Apart from `onProgress`, `handler` is called only after the promise has resolved.
+   */
+  async connect(
+    address: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal = new AbortController().signal,
+    relayTo?: string,
+  ): Promise<Connection> {
+    if (this.#closed) throw stopped();
+    const { clock } = this.#options;
+    const opening = new AbortController();
+    this.#open.add(opening);
+    const detach = abortWith(signal, opening, address);
+    try {
+      const onProgress = (): void => handler.onProgress?.();
+      const options = { security: this.#security, clock, controller: opening, onProgress };
+      const connection = await dial(address, options, async (socket) => {
+        await greetAs("client", socket, address, this.#options.clusterId ?? "", relayTo);
+        return new TcpConnection(socket, clock);
+      });
+      clock.defer(() => connection.serve(handler, () => this.#open.delete(opening)));
+      return connection;
+    } catch (error) {
+      this.#open.delete(opening);
+      throw error;
+    } finally {
+      detach();
+    }
+  }
+
+  /** Closes all connections and aborts the attempts to connect. Idempotent. */
+  close(): Promise<void> {
+    this.#closed = true;
+    for (const open of this.#open) open.abort(stopped());
+    return Promise.resolve();
+  }
+}
+
+function stopped(): RaftError {
+  return new RaftError("RAFT_STOPPED", "the client link is closed");
+}
+
+export class TcpConnection implements Connection {
+  readonly remote: string;
+  readonly caller: Caller;
+  readonly relayTo: string | undefined;
+  /** Time of the last frame in either direction, or of the handshake. */
+  usedAt: number;
+  /** Whether the last frame came from the other side. */
+  isWaiting = false;
+  readonly #socket: FrameSocket;
+  readonly #clock: Clock;
+  #greeting: Frame | undefined;
+
+  /** `greeting` is the last frame of the handshake, if it has not been sent yet. */
+  constructor(
+    socket: FrameSocket,
+    clock: Clock,
+    greeting?: Frame,
+    other: Pick<Connection, "caller" | "relayTo"> & { readonly remote?: string } = socket.proof,
+  ) {
+    this.remote = other.remote ?? socket.remote;
+    this.caller = other.caller;
+    this.relayTo = other.relayTo;
+    socket.limit(CLIENT_LIMITS);
+    this.#socket = socket;
+    this.#clock = clock;
+    this.#greeting = greeting;
+    this.usedAt = clock.now();
+  }
+
+  /** Passes all frames to `handler`. At the end, calls `onClose` before the handler. */
+  serve(handler: ConnectionHandler, onClose: (error: Error | undefined) => void): void {
+    this.#socket.serve({
+      onProgress: () => handler.onProgress?.(),
+      onFrame: (frame) => {
+        this.usedAt = this.#clock.now();
+        this.isWaiting = true;
+        handler.onFrame(frame);
+      },
+      onDrained: () => handler.onDrained?.(),
+      onClose: (error) => {
+        onClose(error);
+        handler.onClose(error);
+      },
+    });
+  }
+
+  /** Sends the last frame of the handshake, unless it has been sent. It must come before all other frames. */
+  greet(): void {
+    const greeting = this.#greeting;
+    this.#greeting = undefined;
+    if (greeting !== undefined) this.#socket.send(greeting);
+  }
+
+  get bufferedBytes(): number {
+    return this.#socket.bufferedBytes;
+  }
+
+  /** All frames must arrive. If too many bytes wait, the connection is therefore closed instead of dropping some. */
+  send(body: Uint8Array): void {
+    this.greet();
+    this.usedAt = this.#clock.now();
+    this.isWaiting = false;
+    const frame = frameOf([body]);
+    const { maxBytes } = CLIENT_LIMITS.queue;
+    if (this.bufferedBytes + frame.bytes > maxBytes) {
+      this.#socket.close(
+        new RaftError(
+          "RAFT_CONNECTION_LOST",
+          `${this.remote} is not reading: more than ${maxBytes} bytes wait to be sent`,
+        ),
+      );
+      return;
+    }
+    this.#socket.send(frame);
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.#socket.setPaused(isPaused);
+  }
+
+  close(): void {
+    this.greet();
+    this.#socket.close();
+  }
+}

@@ -1,0 +1,212 @@
+/**
+ * Accepts connections, with or without TLS, and keeps them in a waiting room until their handshake is complete. Shares the
+ * limited number of client connections fairly, so that one client cannot keep the others out.
+ */
+
+import { createServer, type Server, type Socket } from "node:net";
+import { createServer as createTlsServer, Server as TlsServer, type TLSSocket } from "node:tls";
+import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
+import { formatAddress, type Address } from "../util/address.ts";
+import { isRaftError, messageOf } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
+import type { Security } from "./authentication.ts";
+
+/** Maximum number of failed handshakes that are logged in a minute. Strangers can cause any number of different errors. */
+const MAX_WARNINGS_PER_MINUTE = 20;
+
+export interface TcpServerOptions {
+  readonly address: Address;
+  readonly security: Security;
+  /** Maximum number of connections that have not completed the handshake. */
+  readonly maxPending: number;
+  readonly clock: Clock;
+  /**
+   * Performs the handshake of an accepted socket, and calls `keep` if the connection is there to stay. Otherwise the connection is
+   * closed when its time is over. Rejects if the handshake fails.
+   */
+  onSocket(socket: Socket, keep: () => void): Promise<void>;
+  /** Returns whether the problem was logged. */
+  onProblem(remoteHost: string, problem: string): boolean;
+}
+
+export class TcpServer {
+  readonly #options: TcpServerOptions;
+  readonly #server: Server;
+  readonly #sockets = new Set<Socket>();
+  readonly #room: WaitingRoom;
+  /** Number of warnings about handshakes in the minute that has started at `since`. */
+  #warnings = { count: 0, since: -Infinity };
+  #listening: Promise<void> | undefined;
+  #closed = false;
+
+  constructor(options: TcpServerOptions) {
+    this.#options = options;
+    const { security, clock, maxPending } = options;
+    const tls = security.serverOptions();
+    this.#room = new WaitingRoom({
+      clock,
+      size: maxPending,
+      timeoutMs: HANDSHAKE_TIMEOUT_MS,
+      // TLS has answered the first message, and waits for the second one.
+      hasProgressed: (socket) => socket.bytesWritten > 0,
+      onClosed: (host, reason) =>
+        reason === "late"
+          ? this.#warn(host, `no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`)
+          : this.#warn(host, "too many connections without a handshake: the oldest are closed"),
+    });
+    this.#server = tls === undefined ? createServer() : createTlsServer(tls);
+    this.#server.on("connection", (socket: Socket) => {
+      this.#admit(socket);
+      if (tls === undefined && !socket.destroyed) void this.#serve(socket);
+    });
+    this.#server.on("secureConnection", (socket: Socket) => void this.#serve(socket));
+    this.#server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
+      // A connection that just ends is a check of the port, or was closed by the waiting room.
+      const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
+      if (!hasEnded)
+        this.#warn(
+          socket.remoteAddress ?? "unknown",
+          `TLS failed: ${security.failureOf(socket) ?? tlsReason(error, socket)}`,
+        );
+      socket.destroy();
+    });
+  }
+
+  /** The address as `host:port`, or `undefined` while the server is not listening. */
+  get address(): string | undefined {
+    const bound = this.#server.address();
+    return bound === null || typeof bound === "string"
+      ? undefined
+      : formatAddress({ host: bound.address, port: bound.port });
+  }
+
+  /**
+   * Starts listening. Rejects with `RAFT_ADDRESS_IN_USE`, or with `RAFT_INVALID_OPTION` if the address does not belong to
+   * this machine.
+   */
+  listen(): Promise<void> {
+    this.#listening = new Promise((resolve, reject) => {
+      this.#server.once("error", (error) => reject(cannotListen(this.#options.address, error)));
+      // Otherwise the workers of `node:cluster` would share the port, and a connection could reach any of them.
+      this.#server.listen({ ...this.#options.address, exclusive: true, backlog: BACKLOG }, () => {
+        this.#server.on("error", (error) => this.#options.onProblem("server", messageOf(error)));
+        resolve();
+      });
+    });
+    return this.#listening;
+  }
+
+  /** Uses the current certificates from now on. Secrets need no call, because each handshake asks for them. */
+  renewCertificates(): void {
+    const tls = this.#options.security.serverOptions();
+    if (tls === undefined || !(this.#server instanceof TlsServer)) return;
+    this.#server.setSecureContext(tls);
+    // Handshakes that have begun still trust the former authorities.
+    this.#room.clear();
+  }
+
+  /** Stops listening and destroys all accepted sockets. Resolves when the port is free. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#room.clear();
+    for (const socket of this.#sockets) socket.destroy();
+    await this.#listening?.catch(() => undefined);
+    await new Promise((resolve) => this.#server.close(resolve));
+  }
+
+  #admit(socket: Socket): void {
+    if (this.#closed) {
+      socket.destroy();
+      return;
+    }
+    this.#sockets.add(socket);
+    socket.once("close", () => this.#sockets.delete(socket));
+    this.#room.enter(socket);
+  }
+
+  async #serve(socket: Socket): Promise<void> {
+    const host = socket.remoteAddress ?? "unknown";
+    try {
+      await this.#options.onSocket(socket, () => this.#room.release(socket));
+    } catch (error) {
+      // The waiting room has its own warnings for the connections that it closes.
+      const isClosedHere = isRaftError(error, "RAFT_CONNECTION_LOST") && !socket.readableEnded;
+      if (!isClosedHere) this.#warn(host, messageOf(error));
+      socket.destroy();
+    }
+  }
+
+  #warn(host: string, problem: string): void {
+    const now = this.#options.clock.now();
+    if (now - this.#warnings.since >= 60_000) this.#warnings = { count: 0, since: now };
+    if (this.#warnings.count < MAX_WARNINGS_PER_MINUTE && this.#options.onProblem(host, problem))
+      this.#warnings.count += 1;
+  }
+}
+
+/**
+ * Returns a readable reason for a failed TLS handshake. The message of OpenSSL refers to its source code, but the property
+ * `reason` is understandable. A problem with a certificate is only in `authorizationError`: the error itself then says that
+ * the connection was closed.
+ */
+function tlsReason(error: Error, { authorizationError }: TLSSocket): string {
+  if (authorizationError) return `the certificate was not accepted: ${String(authorizationError)}`;
+  return "reason" in error && typeof error.reason === "string" ? error.reason : messageOf(error);
+}
+
+/** The source of a client connection. */
+export interface Origin {
+  readonly host: string;
+  /** The id that the client's process has chosen. It exposes a process that leaks connections, but not one that lies. */
+  readonly process: string;
+}
+
+/** A connection that holds a place. */
+export interface Place extends Origin {
+  /** Time of the last frame in either direction, or of the handshake. */
+  readonly usedAt: number;
+  /** Whether the last frame came from the client. */
+  readonly isWaiting: boolean;
+}
+
+/** Time without frames after which a connection gives its place to a new one, in milliseconds. Its client reconnects when it has a call. */
+const IDLE_MS = 2000;
+
+/**
+ * Returns the connection that must make room for a new one, or `undefined` if the new one must be refused.
+ *
+ * A place is taken from the host that has the most, or within the newcomer's host from the process that has the most. It must have at
+ * least two more than the newcomer, so that it cannot take the place back. Otherwise an idle connection makes room, unless its process has
+ * fewer places than that of the newcomer.
+ */
+export function placeToTake<Held extends Place>(
+  places: readonly Held[],
+  newcomer: Origin,
+  now: number,
+): Held | undefined {
+  const hosts = new Map<string, { count: number; readonly processes: Map<string, number> }>();
+  for (const { host, process } of places) {
+    const share = hosts.get(host) ?? { count: 0, processes: new Map<string, number>() };
+    share.count += 1;
+    share.processes.set(process, (share.processes.get(process) ?? 0) + 1);
+    hosts.set(host, share);
+  }
+  const ofHost = ({ host }: Origin): number => hosts.get(host)?.count ?? 0;
+  const ofProcess = ({ host, process }: Origin): number =>
+    hosts.get(host)?.processes.get(process) ?? 0;
+  const isGreedy = (place: Place): boolean => {
+    const count = place.host === newcomer.host ? ofProcess : ofHost;
+    return count(place) > count(newcomer) + 1;
+  };
+  const isSpare = (place: Place): boolean =>
+    !place.isWaiting && now - place.usedAt >= IDLE_MS && ofProcess(place) >= ofProcess(newcomer);
+  const goesBefore = (a: Place, b: Place): boolean =>
+    (ofHost(a) - ofHost(b) || ofProcess(a) - ofProcess(b) || b.usedAt - a.usedAt) > 0;
+  const firstOf = (candidates: readonly Held[]): Held | undefined =>
+    candidates.reduce<Held | undefined>(
+      (first, place) => (first === undefined || goesBefore(place, first) ? place : first),
+      undefined,
+    );
+  return firstOf(places.filter(isGreedy)) ?? firstOf(places.filter(isSpare));
+}

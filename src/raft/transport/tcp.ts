@@ -1,0 +1,444 @@
+/**
+ * The TCP transport, optionally with a secret or with certificates. Peers and clients connect to the same port.
+ *
+ * Every member dials every other one, so two members have two connections. A single one would need a rule that decides which
+ * of them dials, and could leave both sides waiting for each other. With two, each side also notices and logs by itself if
+ * it cannot reach the other.
+ *
+ * Entries and snapshots take the connection that this member has dialled, and all other messages the one that the peer has
+ * dialled. Otherwise a heartbeat would wait until a large entry has left, and on a slow network the peer would start an election.
+ * If there is only one connection, it carries everything. So a response reaches even a peer that is not in this member's
+ * configuration yet, and two members can communicate if only one of them can reach the other.
+ *
+ * Peers are dialled by name, but a message is only for one store. While the process of an old disk still runs, two stores of
+ * the same name can be connected.
+ */
+
+import { randomUUID } from "node:crypto";
+import type { Socket } from "node:net";
+import { isLoopback, parseAddress } from "../util/address.ts";
+import type { NodeId } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
+import { checkOptions, hostAndPort, integer, trueOrFalse } from "../util/check-options.ts";
+import type { Rules } from "../util/check-options.ts";
+import { placeToTake, TcpServer, type Origin } from "./tcp-server.ts";
+import { abortWith, dial } from "./dial.ts";
+import { FrameSocket } from "./frame-socket.ts";
+import { answerHandshake, greetAs, greetAsRelay, refuse, welcome } from "./handshake.ts";
+import type { AcceptedClient, Refused } from "./handshake.ts";
+import { LogOnce } from "../util/logging.ts";
+import { nameIn } from "./peers.ts";
+import { isBulk } from "./messages.ts";
+import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
+import { TcpConnection } from "./tcp-client.ts";
+import { type ConnectionLimits, connectionLimits } from "../util/ports.ts";
+import { TcpPeer } from "./tcp-peer.ts";
+import { memberCredentialRules, Security } from "./authentication.ts";
+import type { MemberCredentials } from "./authentication.ts";
+import { expiryOf } from "./tls.ts";
+import type { Timer } from "../interfaces/clock.ts";
+import { certificateChannel } from "../util/channels.ts";
+import type {
+  Connection,
+  ConnectionHandler,
+  Peer,
+  PeerIdentity,
+  PeerMessage,
+  PeerRefusal,
+  Transport,
+  TransportContext,
+  TransportHandler,
+} from "../interfaces/transport.ts";
+import { Scope } from "../util/scope.ts";
+
+/** Options of a `TcpTransport`. All of them are optional. */
+export interface TcpTransportOptions extends MemberCredentials {
+  /**
+   * Address to listen on, as `host:port`. Default: the address of this member in the options of the node. With port 0 the
+   * system chooses a port, see `TcpTransport.address`.
+   */
+  readonly listen?: string | undefined;
+  /** Allows listening without a secret or certificates on an address that other machines can reach. Default `false`. */
+  readonly insecure?: boolean | undefined;
+  /**
+   * Maximum number of client connections. Default 1000. Clients may also use at most half of the files that the process may open
+   * (`ulimit -n`), because the storage and the peers need some. At the limit, a new client takes the place of a connection of the host
+   * or process that has the most, or of an idle one. If there is none, it is refused with `RAFT_OVERLOADED`.
+   */
+  readonly maxClients?: number | undefined;
+}
+
+/** Maximum time in milliseconds to find out whether the former process of a member still runs. The new one waits meanwhile. */
+const ORIGINAL_TIMEOUT_MS = 1000;
+
+/** Interval in milliseconds at which the end of the certificate is reported. */
+const EXPIRY_INTERVAL_MS = 60_000;
+
+const rules: Rules<keyof TcpTransportOptions> = {
+  listen: hostAndPort,
+  ...memberCredentialRules,
+  insecure: trueOrFalse,
+  maxClients: integer(1),
+};
+
+/**
+ * Connects one node to its peers and clients over TCP. It can be started only once: create a new transport for each start of
+ * a node.
+ *
+ * ```ts
+ * const transport = new TcpTransport({ secret });
+ * ```
+ */
+export class TcpTransport implements Transport {
+  readonly #options: TcpTransportOptions;
+  readonly #security: Security;
+  #expiryTimer: Timer | undefined;
+  #server: TcpServer | undefined;
+  /** Set as soon as the server listens. */
+  #context: TcpContext | undefined;
+  readonly #limits: ConnectionLimits = connectionLimits();
+  #wanted: readonly Peer[] = [];
+  /** The peers that this member dials, by name. */
+  readonly #peers = new Map<string, TcpPeer>();
+  /** The newest connection that each store has dialled. */
+  readonly #accepted = new Map<NodeId, PeerLink>();
+  readonly #clients = new Map<TcpConnection, Origin>();
+  /** One controller for each call of `identify` that is waiting. */
+  readonly #questions = new Set<AbortController>();
+  /** One controller for each connection to the leader that is open, or being opened, for a client. */
+  readonly #relays = new Set<AbortController>();
+  #closed: Promise<void> | undefined;
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  constructor(options: TcpTransportOptions = {}) {
+    checkOptions(options, rules);
+    this.#options = options;
+    this.#security = new Security(options, "member");
+  }
+
+  /** The address as `host:port`, or `undefined` before the transport has started. */
+  get address(): string | undefined {
+    return this.#server?.address;
+  }
+
+  /** Also rejects with `RAFT_INSECURE` if other machines could connect without credentials. */
+  async start(context: TransportContext, handler: TransportHandler): Promise<void> {
+    if (this.#server !== undefined || this.#closed !== undefined) {
+      throw new RaftError(
+        "RAFT_INVALID_OPTION",
+        "this transport was already started or closed: create a new one for each start of a node",
+      );
+    }
+    const { listen = context.address, insecure } = this.#options;
+    const security = this.#security;
+    const address = parseAddress(listen);
+    if (security.serverOptions() === undefined && insecure !== true && !isLoopback(address.host)) {
+      throw new RaftError(
+        "RAFT_INSECURE",
+        `without a secret, everyone who can reach ${listen} can read all commands, vote, and write to the log: ` +
+          'create one with "quorate secret" and set QUORATE_SECRET on all members, use certificates, or set the option insecure if the network is protected by other means',
+      );
+    }
+    const log = new LogOnce(context.logger);
+    const ours: TcpContext = { ...context, handler, security, log, run: randomUUID() };
+    this.#server = new TcpServer({
+      address,
+      security,
+      maxPending: this.#limits.pending,
+      clock: context.clock,
+      onSocket: (socket, keep) => this.#accept(socket, ours, keep),
+      onProblem: (host, problem) => log.warn(host, `connections from ${host}: ${problem}`),
+    });
+    await this.#server.listen();
+    this.#context = ours;
+    this.#reportExpiry();
+    this.#dialPeers();
+  }
+
+  /**
+   * Replaces the secrets, the certificates or the revoked names. Parts that are left out stay as they are. The connections of revoked names
+   * and of removed secrets end at once. If an authority is removed, all connections end, and those with a valid certificate come back.
+   * Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: MemberCredentials): void {
+    this.#security.update(changes, this.#context?.name);
+    if (changes.tls !== undefined) this.#server?.renewCertificates();
+    const { credentials, lagging } = this.#security;
+    const hint =
+      lagging.length === 0
+        ? ""
+        : `; tokens of the second secret are still used by ${lagging.join(", ")}`;
+    this.#context?.logger.info(
+      `has loaded its credentials; revoked names: ${credentials.revoked?.length}${hint}`,
+    );
+    this.#reportExpiry();
+  }
+
+  /** Publishes the end of the certificate now and at intervals, and warns once a day when it is near. */
+  #reportExpiry(): void {
+    const { tls } = this.#security.credentials;
+    if (tls === undefined || this.#context === undefined || this.#closed !== undefined) return;
+    const { clock, log, name } = this.#context;
+    const { endsAt, warnAt } = expiryOf(tls);
+    if (certificateChannel.hasSubscribers) certificateChannel.publish({ member: name, endsAt });
+    const now = clock.wallTime();
+    if (now >= warnAt) {
+      // oxlint-disable-next-line no-restricted-globals -- This formats a date, and reads no clock.
+      const date = new Date(endsAt).toISOString();
+      const days = Math.ceil((endsAt - now) / 86_400_000);
+      const when =
+        now >= endsAt ? "has expired" : `expires within ${days} ${days === 1 ? "day" : "days"}`;
+      log.warn(
+        "certificate",
+        `the certificate of this member or of its authority ${when}, at ${date}: renew it`,
+      );
+    }
+    this.#expiryTimer?.cancel();
+    this.#expiryTimer = clock.setTimer(EXPIRY_INTERVAL_MS, () => this.#reportExpiry());
+  }
+
+  setPeers(peers: readonly Peer[]): void {
+    this.#wanted = peers;
+    this.#dialPeers();
+  }
+
+  send(message: PeerMessage): void {
+    if (this.#closed !== undefined) return;
+    this.#linkFor(message)?.send(message);
+  }
+
+  async identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
+    return (await this.#ask(address, signal)).peer;
+  }
+
+  async #ask(address: string, signal: AbortSignal): Promise<Introduced> {
+    const context = this.#context;
+    if (context === undefined || this.#closed !== undefined) throw notRunning();
+    const controller = new AbortController();
+    this.#questions.add(controller);
+    const detach = abortWith(signal, controller, address);
+    try {
+      return await dial(address, { ...context, controller }, (socket) =>
+        greetAs("identify", socket, address, context.clusterId),
+      );
+    } finally {
+      detach();
+      this.#questions.delete(controller);
+      controller.abort();
+    }
+  }
+
+  async relay(
+    client: Connection,
+    name: string,
+    handler: ConnectionHandler,
+    signal: AbortSignal,
+  ): Promise<Connection> {
+    const context = this.#context;
+    if (context === undefined || this.#closed !== undefined) throw notRunning();
+    const address = this.#peers.get(name)?.address;
+    if (address === undefined) throw new RaftError("RAFT_CONNECTION_LOST", `${name} is not a peer`);
+    if (this.#clients.size + this.#relays.size > this.#limits.clients)
+      throw new RaftError(
+        "RAFT_OVERLOADED",
+        `this process may open only ${this.#limits.files} files (ulimit -n)`,
+      );
+    // The leader shares its places fairly among the clients, and not among the relays.
+    const origin = client instanceof TcpConnection ? this.#clients.get(client) : undefined;
+    const stated = { host: client.remote, process: "", ...origin, caller: client.caller };
+    const controller = new AbortController();
+    this.#relays.add(controller);
+    const detach = abortWith(signal, controller, address);
+    try {
+      const connection = await dial(address, { ...context, controller }, async (socket) => {
+        await greetAsRelay(socket, context, name, stated);
+        return new TcpConnection(socket, context.clock);
+      });
+      context.clock.defer(() => connection.serve(handler, () => this.#relays.delete(controller)));
+      return connection;
+    } catch (error) {
+      this.#relays.delete(controller);
+      throw error;
+    } finally {
+      detach();
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    this.#expiryTimer?.cancel();
+    for (const peer of this.#peers.values()) peer.close();
+    for (const link of this.#accepted.values()) link.close();
+    for (const client of this.#clients.keys()) client.close();
+    for (const dialled of [...this.#questions, ...this.#relays]) dialled.abort(notRunning());
+    await this.#server?.close();
+  }
+
+  /** Returns a connection to the store that must receive the message, or to any store of a name, if there is one. */
+  #linkFor(message: PeerMessage): PeerLink | undefined {
+    const { to: id } = message;
+    const dialled = [...this.#peers.values()].find(({ link }) => link?.peer.nodeId === id)?.link;
+    const accepted = this.#accepted.get(id);
+    const found = isBulk(message) ? (dialled ?? accepted) : (accepted ?? dialled);
+    if (found !== undefined) return found;
+
+    const name = nameIn(id);
+    const peer = this.#peers.get(name);
+    if (name === id) {
+      return peer?.link ?? [...this.#accepted.values()].findLast((link) => link.peer.name === name);
+    }
+    // An older store of this name may listen at one of the addresses.
+    peer?.tryOtherAddresses();
+    return undefined;
+  }
+
+  #dialPeers(): void {
+    const context = this.#context;
+    if (context === undefined || this.#closed !== undefined) return;
+    const wanted = new Map(this.#wanted.map(({ name, addresses }) => [name, addresses]));
+    for (const [name, peer] of this.#peers) {
+      if (wanted.has(name)) continue;
+      peer.close();
+      this.#peers.delete(name);
+    }
+    for (const [name, addresses] of wanted) {
+      const peer = this.#peers.get(name);
+      if (peer === undefined) this.#peers.set(name, new TcpPeer(name, addresses, context));
+      else peer.addresses = addresses;
+    }
+  }
+
+  /** Performs the handshake of an accepted socket. Calls `keep` if it belongs to a peer or a client. */
+  async #accept(accepted: Socket, context: TcpContext, keep: () => void): Promise<void> {
+    const socket = new FrameSocket(accepted, context.security.accept(accepted));
+    const result = await answerHandshake(socket, context, (peer) => this.#checkCopy(peer, context));
+    if (socket.isClosed || this.#closed !== undefined) return;
+    if (result.type === "peer") {
+      keep();
+      this.#openPeer(socket, context, result);
+    } else if (result.type === "client") {
+      const refusal = this.#makeRoom(result, context) ?? this.#openClient(socket, context, result);
+      if (refusal === undefined) keep();
+      else this.#endRefused(socket, refuse(socket, "a client", refusal));
+    } else if (result.type === "answered") socket.end();
+    else this.#endRefused(socket, result);
+  }
+
+  /**
+   * Refuses a peer if another process with the same id is connected, and still answers. The two have copies of one disk, and could
+   * both vote in one term. A connection alone proves nothing: it stays open for a while after a power failure.
+   */
+  async #checkCopy(
+    { peer, run }: Introduced,
+    { clock }: TcpContext,
+  ): Promise<PeerRefusal | undefined> {
+    const { name, nodeId, address } = peer;
+    const links = [this.#peers.get(name)?.link, this.#accepted.get(nodeId)];
+    const former = links.find((link) => link?.peer.nodeId === nodeId && link.run !== run);
+    if (former === undefined) return undefined;
+    const deadline = new Scope(clock).endAfter(ORIGINAL_TIMEOUT_MS);
+    const answer = await this.#ask(former.peer.address, deadline.signal).catch(() => undefined);
+    deadline.dispose();
+    if (answer?.peer.nodeId !== nodeId || answer.run !== former.run) return undefined;
+    const reason =
+      `${name} is already running at ${former.peer.address}, and a second process, with the address ${address}, has a copy of its data: ` +
+      `do not start the copy again. A new member needs an empty folder and a name of its own. To move ${name}, stop it before you copy its data`;
+    return { code: "RAFT_COPIED_DATA", reason };
+  }
+
+  /** Closes the connection of another client if that is necessary and fair. Returns the reason if the new client must be refused. */
+  #makeRoom(newcomer: Origin, { clock, log }: TcpContext): PeerRefusal | undefined {
+    const { maxClients = 1000 } = this.#options;
+    const max = Math.min(maxClients, this.#limits.clients - this.#relays.size);
+    if (this.#clients.size < max) return undefined;
+    const because = `, because this process may open ${this.#limits.files} files (ulimit -n)`;
+    const reason = `no room for more clients: the maximum is ${max}${max < maxClients ? because : ""}`;
+    const places = Array.from(this.#clients, ([connection, { host, process }]) => {
+      const { usedAt, isWaiting } = connection;
+      return { connection, host, process, usedAt, isWaiting };
+    });
+    const taken = placeToTake(places, newcomer, clock.now());
+    if (taken === undefined) return { code: "RAFT_OVERLOADED", reason };
+    const { host } = taken;
+    log.warn(`${host} places`, `connections from ${host} are closed for other clients: ${reason}`);
+    taken.connection.close();
+    return undefined;
+  }
+
+  #openPeer(socket: FrameSocket, context: TcpContext, introduced: Introduced): void {
+    const { name, nodeId } = introduced.peer;
+    const link = new PeerLink(socket, introduced, context, (error) => {
+      if (this.#accepted.get(nodeId) === link) {
+        this.#accepted.delete(nodeId);
+        this.#peers.get(name)?.onEnded(link);
+      }
+      if (error !== undefined)
+        this.#warn(socket, `lost the connection of ${name}: ${error.message}`, name);
+    });
+    context.log.forget(`${socket.remoteHost} ${name}`);
+    const former = this.#accepted.get(nodeId);
+    this.#accepted.delete(nodeId);
+    this.#accepted.set(nodeId, link);
+    former?.close();
+    if (this.#accepted.size > this.#peers.size + this.#limits.peers)
+      this.#leastNeeded(link)?.close();
+    link.open();
+  }
+
+  /** Returns the oldest connection of a stranger, or else of a member that this one has not reached, or else of any member. */
+  #leastNeeded(newest: PeerLink): PeerLink | undefined {
+    const links = [...this.#accepted.values()].filter((link) => link !== newest);
+    const isStranger = ({ peer }: PeerLink): boolean => {
+      const dialled = this.#peers.get(peer.name);
+      return dialled === undefined || (dialled.link?.peer ?? peer).nodeId !== peer.nodeId;
+    };
+    const isUnreached = ({ peer }: PeerLink): boolean =>
+      this.#peers.get(peer.name)?.link === undefined;
+    return links.find(isStranger) ?? links.find(isUnreached) ?? links[0];
+  }
+
+  /** Returns the reason if the node refuses the client. */
+  #openClient(
+    socket: FrameSocket,
+    context: TcpContext,
+    origin: AcceptedClient,
+  ): PeerRefusal | undefined {
+    const connection = new TcpConnection(socket, context.clock, welcome(context), origin);
+    // The node may call `relay` at once, which needs the origin.
+    this.#clients.set(connection, origin);
+    const client = context.handler.onClient(connection);
+    if (client === undefined) {
+      this.#clients.delete(connection);
+      const reason = `${context.name} serves no clients: start it with ...kvStore() or ...withClients(stateMachine)`;
+      return { code: "RAFT_HANDSHAKE_REFUSED", reason };
+    }
+    connection.greet();
+    connection.serve(client, (error) => {
+      this.#clients.delete(connection);
+      if (error !== undefined)
+        this.#warn(socket, `lost the connection of a client: ${error.message}`);
+    });
+    return undefined;
+  }
+
+  #endRefused(socket: FrameSocket, { name, problem }: Refused): void {
+    socket.end();
+    this.#warn(socket, problem, name);
+  }
+
+  /** Logs a problem with a connection, unless it is the same as the last one of this host and `name`. */
+  #warn(socket: FrameSocket, problem: string, name = ""): void {
+    const host = socket.remoteHost;
+    const { role, name: proven } = socket.proof.caller;
+    const source = role === "member" ? host : `the ${role} ${JSON.stringify(proven)} at ${host}`;
+    this.#context?.log.warn(`${source} ${name}`, `connections from ${source}: ${problem}`);
+  }
+}
+
+function notRunning(): RaftError {
+  return new RaftError("RAFT_STOPPED", "the transport is not running");
+}

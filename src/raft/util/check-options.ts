@@ -1,0 +1,240 @@
+/**
+ * Checks options for programs in plain JavaScript, so that a mistake fails at the start instead of hours later. Each options
+ * object has a table with one rule per option.
+ */
+
+import { inspect } from "node:util";
+import { rejection } from "../errors.ts";
+import { addressFrom } from "./address.ts";
+
+/** Returns one sentence for each problem with the value of the option `name`. */
+export interface Rule<Value = unknown> {
+  (name: string, value: unknown): readonly string[];
+  /** Never set. It only carries the type of the accepted values. */
+  readonly accepted?: [Value];
+  /** The limits of a whole number, for a schema. */
+  readonly bounds?: { readonly minimum: number; readonly maximum: number };
+  /** All values that the rule accepts, if there are only a few. */
+  readonly choices?: readonly unknown[];
+  /** The rules of the parts of nested data. The simulator makes odd commands with them. */
+  readonly parts?:
+    | { readonly fields: Rules }
+    | { readonly types: Readonly<Record<string, Rules>> }
+    | { readonly item: Rule; readonly max: number };
+  /** Converts an object to arrays without the names of its fields, and back. Simple values need neither. */
+  pack?(value: unknown): unknown;
+  unpack?(packed: unknown): unknown;
+}
+
+/** All rules return the same list for a valid value, because members check each command. */
+export const NO_PROBLEMS: readonly string[] = [];
+
+/** The rules of an options object. Names without a rule are refused. */
+export type Rules<Name extends string = string> = Readonly<Record<Name, Rule>>;
+
+/** Options that have defaults. `undefined` selects the default. */
+export type Defaulted<Options> = { readonly [Name in keyof Options]?: Options[Name] | undefined };
+
+/** Throws `RAFT_INVALID_OPTION` with a list of all problems. Options that are not `required` may be `undefined`. */
+export function checkOptions<Name extends string>(
+  options: unknown,
+  rules: Rules<Name>,
+  required: readonly Name[] = [],
+): void {
+  throwIfInvalid(validateOptions("", options, rules, required));
+}
+
+/** Returns one sentence per problem. `parent` is the name of the option that contains these options, or empty. */
+export function validateOptions(
+  parent: string,
+  options: unknown,
+  rules: Rules,
+  required: readonly string[] = [],
+): readonly string[] {
+  if (!isObject(options)) {
+    const names = Object.keys(rules).join(", ");
+    // A long text may be a secret, a token or a private key that was passed without its name.
+    const given =
+      typeof options === "string" && options.length >= 16 ? "a string" : format(options);
+    return [`${parent || "the options"} must be an object, not ${given}: the options are ${names}`];
+  }
+  const prefix = parent && `${parent}.`;
+  const problems: string[] = [];
+  for (const name of Object.keys(options)) {
+    // A misspelled option would silently keep its default.
+    if (Object.hasOwn(rules, name)) continue;
+    const known = Object.keys(rules).join(", ");
+    problems.push(`${prefix}${name} is not an option: there are ${known}`);
+  }
+  // This runs for each call of a node or client, and `Object.entries` is several times slower.
+  for (const name of Object.keys(rules)) {
+    const value = options[name];
+    if (value === undefined && !required.includes(name)) continue;
+    problems.push(...(rules[name]?.(prefix + name, value) ?? []));
+  }
+  return problems;
+}
+
+/** Throws `RAFT_INVALID_OPTION` if there are problems. */
+export function throwIfInvalid(problems: readonly string[]): void {
+  if (problems.length > 0) throw rejection("RAFT_INVALID_OPTION", problems.join("; "));
+}
+
+/** Returns the value of each option in `defaults`, or its default if it is `undefined`. */
+export function withDefaults<Options extends object>(
+  options: Defaulted<NoInfer<Options>>,
+  defaults: Options,
+): Options {
+  const values = Object.entries(defaults).map(([name, value]): [string, unknown] => {
+    const given: unknown = Reflect.get(options, name);
+    return [name, given === undefined ? value : given];
+  });
+  return Object.fromEntries(values) as Options;
+}
+
+/** Requires a value that `accepts` returns true for. `expected` describes it in the error message. */
+export function must<Value>(expected: string, accepts: (value: unknown) => boolean): Rule<Value> {
+  return (name, value) =>
+    accepts(value) ? NO_PROBLEMS : [`${name} must be ${expected}, not ${format(value)}`];
+}
+
+/** Accepts `undefined`, too. */
+export function optional<Value>(rule: Rule<Value>): Rule<Value | undefined> {
+  const check: Rule = (name, value) => (value === undefined ? NO_PROBLEMS : rule(name, value));
+  return Object.assign(check, rule);
+}
+
+export function oneOf<const Value>(...choices: readonly Value[]): Rule<Value> {
+  const accepts = (value: unknown): boolean => choices.includes(value as Value);
+  return Object.assign(must<Value>(choices.map(format).join(" or "), accepts), { choices });
+}
+
+/** Requires a whole number. `min` and `max` are allowed. */
+export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Rule<number> {
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
+  const rule = must<number>(
+    `a whole number ${range}`,
+    (value) => Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max,
+  );
+  return Object.assign(rule, { bounds: { minimum: min, maximum: max } });
+}
+
+/** Requires an object with these methods. */
+export function hasMethods(...methods: readonly string[]): Rule {
+  return (name, value) => {
+    const absent = methods.filter(
+      (method) => !isObject(value) || typeof value[method] !== "function",
+    );
+    if (absent.length === 0) return [];
+    const lacking = isObject(value) ? `, which lacks ${absent.join(", ")}` : "";
+    return [
+      `${name} must be an object with the methods ${methods.join(", ")}, not ${format(value)}${lacking}`,
+    ];
+  };
+}
+
+/** Requires an object that follows the rules of its own options. */
+export function group(rules: Rules, required: readonly string[] = []): Rule {
+  return (name, value) => validateOptions(name, value, rules, required);
+}
+
+/** Requires a list of different items, at least one. `items` describes them, and `rule` applies to each. */
+export function listOf(items: string, rule: Rule): Rule {
+  return (name, value) => {
+    if (!Array.isArray(value) || value.length === 0) {
+      return [`${name} must be a list of one or more ${items}, not ${format(value)}`];
+    }
+    const list: readonly unknown[] = Array.from(value);
+    return [
+      ...list.flatMap((item, at) => rule(`${name}[${at}]`, item)),
+      ...duplicatesIn(name, list),
+    ];
+  };
+}
+
+/** Returns a problem for each value that occurs twice. */
+export function duplicatesIn(name: string, values: readonly unknown[]): readonly string[] {
+  return values
+    .filter((value, at) => values.indexOf(value) !== at)
+    .map((value) => `${name} contains ${format(value)} twice`);
+}
+
+/** For values that are checked elsewhere. */
+export const anything: Rule = () => NO_PROBLEMS;
+
+export const trueOrFalse = oneOf(true, false);
+
+export const anyFunction: Rule = must("a function", (value) => typeof value === "function");
+
+export const milliseconds: Rule = must(
+  "a positive number of milliseconds",
+  (value) => Number.isFinite(value) && Number(value) > 0,
+);
+
+export const folderPath: Rule = must(
+  "a path",
+  (value) => typeof value === "string" && value !== "",
+);
+
+/** The id of a member or the name of a cluster. */
+export const identifier: Rule = must(
+  "a string of 1 to 64 characters",
+  (value) => typeof value === "string" && value !== "" && value.length <= 64,
+);
+
+export const hostAndPort: Rule = must(
+  "host:port or [ipv6]:port with a port up to 65535",
+  (value) => typeof value === "string" && addressFrom(value) !== undefined,
+);
+
+export const abortSignal: Rule = hasMethods("addEventListener", "removeEventListener");
+
+/** Formats a value for an error message. */
+export function format(value: unknown): string {
+  return typeof value === "string"
+    ? JSON.stringify(value)
+    : inspect(value, { depth: 0, breakLength: Infinity });
+}
+
+export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null;
+}
+
+/** The description of the symbols. It is compared as text, because two copies of the package can be loaded. */
+const MARK = "quorate.spread";
+
+/**
+ * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...kvStore() }`. A later
+ * property replaces an earlier one without a trace. So each group has a symbol of its own, which is spread with it.
+ */
+export interface SpreadGroup {
+  /** The function that has returned the options. */
+  readonly source: string;
+  readonly options: Readonly<Record<string, unknown>>;
+}
+
+/** Returns the same options with a mark that `spreadGroupsIn` finds. */
+export function spreadGroup<Options extends object>(source: string, options: Options): Options {
+  return { ...options, [Symbol(MARK)]: { source, options } };
+}
+
+/** Returns the groups that were spread into `options`, in their order. */
+export function spreadGroupsIn(options: object): readonly SpreadGroup[] {
+  return Object.getOwnPropertySymbols(options)
+    .filter(({ description }) => description === MARK)
+    .map((mark) => Reflect.get(options, mark) as SpreadGroup);
+}
+
+/** Returns a number of bytes as text, such as 34 MB. */
+export function sizeOf(bytes: number): string {
+  const units = ["B", "kB", "MB", "GB", "TB"];
+  const at = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
+  const value = bytes / 1000 ** at;
+  return `${value < 9.95 && at > 0 ? value.toFixed(1) : Math.round(value)} ${units[at]}`;
+}
+
+/** The name of a member. Ids in the log consist of the name, a slash and the store id. */
+export const memberName: Rule = must(
+  "a string of 1 to 64 characters without /",
+  (value) => typeof value === "string" && /^[^/]{1,64}$/.test(value),
+);

@@ -1,0 +1,121 @@
+/** Loggers. They escape control characters, and limit how often the same line is logged: a problem that lasts would otherwise flood the log. */
+
+import type { Clock } from "../interfaces/clock.ts";
+import type { Logger } from "../interfaces/logger.ts";
+
+/** The same line is logged at most this many times within `PERIOD_MS`. */
+const MAX_REPETITIONS = 3;
+const PERIOD_MS = 60_000;
+
+/** Maximum number of remembered lines. The one that was repeated least recently is forgotten. */
+const MAX_LINES = 1024;
+
+interface Period {
+  readonly startedAt: number;
+  count: number;
+}
+
+function loggerOf(log: (level: keyof Logger, line: string) => void): Logger {
+  return {
+    info: (line) => log("info", line),
+    warn: (line) => log("warn", line),
+    error: (line) => log("error", line),
+  };
+}
+
+/** Discards all messages. This is the default. */
+export const silentLogger: Logger = loggerOf(() => undefined);
+
+/** Returns a logger that writes one line per message, with the time and the name of a member. Control characters are escaped. */
+export function lineLogger(id: string, write: (line: string) => void): Logger {
+  return loggerOf((level, line) =>
+    // oxlint-disable-next-line no-restricted-globals -- People compare this time with other logs.
+    write(`${new Date().toISOString()} ${visible(`${id} ${level.padEnd(5)} ${line}`)}\n`),
+  );
+}
+
+/** Returns a logger that escapes control characters, because messages can quote what other applications have stored. */
+export function escaping(logger: Logger): Logger {
+  return loggerOf((level, line) => logger[level](visible(line)));
+}
+
+const CONTROL = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu;
+
+const SHORT: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
+
+/** Replaces control characters, except those in `kept`, by escapes of JSON. So the result of `JSON.stringify` keeps its value. */
+export function visible(text: string, kept: string = ""): string {
+  return text.replaceAll(CONTROL, (found) => {
+    if (kept.includes(found)) return found;
+    return SHORT[found] ?? `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  });
+}
+
+/** Returns a logger that leaves out frequent repetitions. If the line comes again in a later period, it has their number. */
+export function throttled(logger: Logger, clock: Pick<Clock, "now">): Logger {
+  const periods = new Map<string, Period>();
+  return loggerOf((level, line) => {
+    const now = clock.now();
+    const last = periods.get(line) ?? { startedAt: now, count: 0 };
+    const period = now - last.startedAt < PERIOD_MS ? last : { startedAt: now, count: 0 };
+    period.count += 1;
+    periods.delete(line);
+    periods.set(line, period);
+    const [oldest] = periods.keys();
+    if (periods.size > MAX_LINES && oldest !== undefined) periods.delete(oldest);
+
+    if (period.count > MAX_REPETITIONS) return;
+    const leftOut = period === last ? 0 : last.count - MAX_REPETITIONS;
+    const text = indented(line);
+    logger[level](leftOut > 0 ? `${text} (${leftOut} repetitions were not logged)` : text);
+  });
+}
+
+/** Indents further lines, and removes or escapes other control characters. Messages quote clients, which could otherwise forge a line of the log. */
+function indented(message: string): string {
+  return visible(message.replaceAll(/[^\P{Cc}\n]/gu, " "), "\n").replaceAll(/\n(?! )/g, "\n  ");
+}
+
+/** Returns a function that logs a warning, unless it has logged one about the same subject within `intervalMs`. */
+export function warningEvery(
+  intervalMs: number,
+  { logger, clock }: { readonly logger?: Logger | undefined; readonly clock: Pick<Clock, "now"> },
+): (text: string, subject?: string) => void {
+  const times = new Map<string, number>();
+  return (text, subject = text) => {
+    for (const [old, time] of times) {
+      if (clock.now() - time < intervalMs) break;
+      times.delete(old);
+    }
+    if (times.has(subject)) return;
+    times.set(subject, clock.now());
+    logger?.warn(text);
+  };
+}
+
+/** Maximum number of remembered subjects. They are limited because unknown hosts choose some of them. */
+const MAX_SUBJECTS = 256;
+
+/** Logs repeated problems only once. For example, a refused peer is refused again at every attempt to connect. */
+export class LogOnce {
+  readonly #logger: Logger;
+  readonly #last = new Map<string, string>();
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /** Logs `text`, unless the last message about this subject was the same. Returns whether it was logged. */
+  warn(subject: string, text: string): boolean {
+    if (this.#last.get(subject) === text) return false;
+    if (this.#last.size >= MAX_SUBJECTS) this.#last.clear();
+    this.#last.set(subject, text);
+    this.#logger.warn(text);
+    return true;
+  }
+
+  /** Forgets the last message about the subject, because the problem is solved. The next one is always logged. */
+  forget(subject: string): void {
+    this.#last.delete(subject);
+  }
+}

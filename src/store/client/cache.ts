@@ -1,0 +1,209 @@
+/** A copy of some keys in the memory of a client, which follows every change. */
+
+import { callRules } from "../../raft/client/calls.ts";
+import type { Calls } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { messageOf, rejection } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import {
+  checkOptions,
+  format,
+  integer,
+  isObject,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import { prefixRule } from "../protocol/changes.ts";
+import type { KvChange } from "../protocol/changes.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { callScope } from "./calls.ts";
+import { ChangeReader } from "./watch.ts";
+import type { Position, Step } from "./watch.ts";
+import { onAbort, pause } from "../../raft/util/scope.ts";
+
+/** Options for `cache`. `timeoutMs` limits each request for a part of the state, and not the whole call. */
+export interface CacheOptions extends CallOptions {
+  /** The cache has all keys that begin with this text. The empty text selects all keys. */
+  readonly prefix: string;
+}
+
+/** Time in milliseconds before a cache tries again after all members have refused the client. */
+const RETRY_MS = 1000;
+
+/** Loads the keys, which are relative to the prefix `base`. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
+export async function loadCache<Value>(
+  calls: Calls,
+  logger: Logger | undefined,
+  options: CacheOptions,
+  base: string = "",
+): Promise<KvCache<Value>> {
+  checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
+  const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
+  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base);
+  const state = await reader.state({ signal, timeoutMs });
+  return new KvCache(calls, reader, state, (problem) =>
+    logger?.warn(`the cache of ${format(base + prefix)} keeps its last values: ${problem}`),
+  );
+}
+
+/**
+ * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. All callers share its
+ * values, so arrays and objects are frozen. Keys include the `prefix`, but not the name of the table if `KvTable.cache` has made the cache.
+ *
+ * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
+ * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
+ */
+export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Disposable {
+  readonly #calls: Calls;
+  readonly #reader: ChangeReader;
+  readonly #ending = new AbortController();
+  readonly #values = new Map<string, Value>();
+  #position: Position;
+
+  /**
+   * Use `KvClient.cache` instead.
+   *
+   * @hidden
+   */
+  constructor(
+    calls: Calls,
+    reader: ChangeReader,
+    { event, position }: Step,
+    warn: (problem: string) => void,
+  ) {
+    this.#calls = calls;
+    this.#reader = reader;
+    this.#position = position;
+    this.#change(event.changes);
+    const ignore = onAbort(calls.closing, () => this.close());
+    void this.#follow(warn).finally(ignore);
+  }
+
+  /**
+   * Resolves when the cache contains every change up to this log index, for example that of a write. Rejects like a read, and with
+   * `RAFT_STOPPED` if the cache is closed. `timeoutMs` limits the whole call.
+   */
+  async reached(index: LogIndex, options: CallOptions = {}): Promise<void> {
+    throwIfInvalid(integer(0)("index", index));
+    checkOptions(options, callRules);
+    const { clock } = this.#calls.settings;
+    const { signal, timeoutMs = this.#calls.settings.timeoutMs } = options;
+    const problem = (ms: number): string =>
+      `the cache did not reach log index ${index} within ${ms} ms`;
+    const limit = callScope(clock, { signal, timeoutMs }, problem);
+    try {
+      await this.#waitFor(index, limit.signal);
+    } catch (error) {
+      throw limit.signal.aborted ? limit.signal.reason : error;
+    } finally {
+      limit.dispose();
+    }
+  }
+
+  async #waitFor(index: LogIndex, signal: AbortSignal): Promise<void> {
+    // The first request does not wait for a change: perhaps only other keys have changed.
+    for (let wait = false; !this.#hasReached(index); wait = true) {
+      if (this.#ending.signal.aborted) throw rejection("RAFT_STOPPED", "the cache is closed");
+      this.#apply(await this.#reader.next(this.#position, wait, { signal }));
+    }
+  }
+
+  #hasReached(index: LogIndex): boolean {
+    return this.#position.index >= index && this.#position.timeline === this.#calls.timeline;
+  }
+
+  /** Stops following the store. The values stay as they are. Can be called more than once. */
+  close(): void {
+    this.#ending.abort();
+  }
+
+  /** Calls `close`, for `using`. */
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** Number of keys in the cache. */
+  get size(): number {
+    return this.#values.size;
+  }
+
+  /** Returns the value of a key from memory, or `undefined`. To see a recent write, await `reached` first. */
+  get(key: string): Value | undefined {
+    return this.#values.get(key);
+  }
+
+  /** Returns whether the cache contains a key. */
+  has(key: string): boolean {
+    return this.#values.has(key);
+  }
+
+  /** Calls `callback` for each key, in the order of `entries`. */
+  forEach(callback: (value: Value, key: string, map: ReadonlyMap<string, Value>) => void): void {
+    for (const [key, value] of this.#values) callback(value, key, this);
+  }
+
+  /** Iterates over the keys, in the order of `entries`. */
+  keys(): MapIterator<string> {
+    return this.#values.keys();
+  }
+
+  /** Iterates over the values, in the order of `entries`. */
+  values(): MapIterator<Value> {
+    return this.#values.values();
+  }
+
+  /** Iterates over the pairs of key and value, which are not sorted. If the loop awaits something, the cache can change meanwhile. */
+  entries(): MapIterator<[string, Value]> {
+    return this.#values.entries();
+  }
+
+  /** Iterates like `entries`. */
+  [Symbol.iterator](): MapIterator<[string, Value]> {
+    return this.entries();
+  }
+
+  /** Calls `warn` for the first error after each success. */
+  async #follow(warn: (problem: string) => void): Promise<void> {
+    const { signal } = this.#ending;
+    let hasWarned = false;
+    while (!signal.aborted && !this.#calls.closing.aborted) {
+      try {
+        this.#apply(await this.#reader.next(this.#position, true, { signal }));
+        hasWarned = false;
+      } catch (error) {
+        // All members have refused this client, their answers are invalid, or the keys change too fast to be loaded now.
+        if (!hasWarned && !signal.aborted) warn(messageOf(error));
+        hasWarned = true;
+        await pause(this.#calls.settings.clock, RETRY_MS, signal);
+      }
+    }
+  }
+
+  /** Requests can overlap, so a part of an event may be known already. */
+  #apply({ event, position }: Step): void {
+    const { index, timeline } = this.#position;
+    const isSameTimeline = position.timeline === timeline;
+    if (isSameTimeline && position.index <= index) return;
+    if (event.type === "state") {
+      this.#values.clear();
+      this.#change(event.changes);
+    } else if (isSameTimeline) {
+      this.#change(event.changes.filter((change) => change.index > index));
+    } else return;
+    this.#position = position;
+  }
+
+  #change(changes: readonly KvChange<KvValue>[]): void {
+    for (const { type, key, value } of changes) {
+      if (type === "put") this.#values.set(key, frozen(value) as Value);
+      else this.#values.delete(key);
+    }
+  }
+}
+
+/** Freezes all arrays and objects in a value. Bytes cannot be frozen. */
+function frozen(value: unknown): unknown {
+  if (!isObject(value) || value instanceof Uint8Array) return value;
+  for (const part of Object.values(value)) frozen(part);
+  return Object.freeze(value);
+}

@@ -1,0 +1,256 @@
+/** Sends the commands and queries of a client to the store. */
+
+import type { Calls } from "../../raft/client/calls.ts";
+import type { Packer, WriteConditions } from "../../raft/client/operation.ts";
+import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
+import { arrayFrom, detached } from "../../raft/codec/msgpack.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import type { Answered, Applied } from "../../raft/interfaces/results.ts";
+import { format } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { orReject } from "../../raft/util/promises.ts";
+import {
+  encodeCommand,
+  encodeJobPack,
+  encodePack,
+  encodePlainPut,
+  isPlain,
+} from "../protocol/commands.ts";
+import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
+import { fullQueueText } from "../protocol/job-operations.ts";
+import type { JobTarget } from "../protocol/job-operations.ts";
+import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
+import type { OperationResult } from "../protocol/results.ts";
+import { machineQueryFrom } from "../protocol/queries.ts";
+import type { AnswerTo, MachineQuery, PackedValue } from "../protocol/queries.ts";
+import type { KvValue, StoredValue } from "../protocol/values.ts";
+import { pause, Scope } from "../../raft/util/scope.ts";
+import { loopOf } from "./event-loop.ts";
+
+/** The result of `get`. */
+export interface KvRead<Value = KvValue> {
+  /** The result reflects all writes up to this log index. */
+  readonly index: LogIndex;
+  /** `undefined` if the key does not exist. */
+  readonly value: Value | undefined;
+  /** Log index of the key's last write, or `undefined` if the key does not exist. */
+  readonly modifiedIndex: LogIndex | undefined;
+}
+
+/**
+ * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
+ * after their signal has aborted. They reject like those of a `KvClient`.
+ */
+export interface StoreCalls {
+  /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
+  readonly timeline: string;
+  /** Whether any member has ever answered. */
+  readonly hasAnswered: boolean;
+  /**
+   * Sends a command. `rules` are those of the options. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command, and with
+   * `RAFT_LOST` instead of sending it to another timeline than `timeline`.
+   */
+  call<Command extends KvCommand>(
+    command: Command,
+    options?: CallOptions,
+    rules?: Rules,
+    timeline?: string,
+  ): Promise<Applied<ResultOf<Command["type"]>>>;
+  /** Reads a key, and converts its value. */
+  get<Value>(
+    key: string,
+    convert: (value: StoredValue) => Value,
+    options?: ReadOptions,
+  ): Promise<KvRead<Value>>;
+  /** Sends any other query. */
+  ask<Query extends Exclude<MachineQuery, { readonly type: "get" }>>(
+    query: Query,
+    options?: ReadOptions,
+  ): Promise<Answered<AnswerTo<Query>>>;
+  /** Sends a query that waits for a change. It has no time limit by default, and rejects with `RAFT_LOST` unless the cluster has this `timeline`. */
+  wait<Query extends MachineQuery>(
+    query: Query,
+    options: ReadOptions,
+    timeline: string | undefined,
+  ): Promise<Answered<AnswerTo<Query>>>;
+}
+
+/** Maximum time in milliseconds for which a command is repeated because the members do not know it. */
+const MAX_REPEATING_MS = 2000;
+const REPEAT_AFTER_MS = 50;
+
+/** The commands and queries whose results go to no code of the application. All others take turns at the event loop. */
+const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
+  "grant-lease",
+  "renew-lease",
+  "end-lease",
+  "work",
+  "worker",
+  "finish",
+  "leave",
+] as const);
+
+export function storeCalls(
+  calls: Calls,
+  encode: (command: KvCommand) => Uint8Array = encodeCommand,
+): StoreCalls {
+  const loop = loopOf(calls.settings.clock);
+  const deliver = <Value>({ type }: KvCommand | MachineQuery, value: Value) =>
+    INTERNAL.has(type) ? value : loop.admit(value);
+  const acceptFor = (query: MachineQuery) => (index: LogIndex, value: unknown) =>
+    deliver(query, { index, answer: detached(value as never) });
+  const acceptValue =
+    <Value>(convert: (value: StoredValue) => Value) =>
+    (index: LogIndex, packed: unknown) => {
+      const [found, modifiedIndex] = arrayFrom(packed) as PackedValue;
+      try {
+        const value = found === undefined ? undefined : convert(found);
+        return loop.admit({ index, value, modifiedIndex });
+      } catch (error) {
+        // Another member would send the same value.
+        return Promise.reject(error);
+      }
+    };
+  return {
+    get timeline() {
+      return calls.timeline;
+    },
+    get hasAnswered() {
+      return calls.hasAnswered;
+    },
+    call: (command, options, rules, timeline) =>
+      orReject(() => propose(calls, command, encode(command), deliver, options, rules, timeline)),
+    get: (key, convert, options) =>
+      orReject(() => {
+        machineQueryFrom({ type: "get", key });
+        return calls.read(key, acceptValue(convert), options);
+      }),
+    ask: (query, options) =>
+      orReject(() => calls.read(machineQueryFrom(query), acceptFor(query), options)),
+    wait: (query, options, timeline) =>
+      orReject(() => calls.poll(machineQueryFrom(query), acceptFor(query), options, timeline)),
+  };
+}
+
+/** Repeats an unknown command for a while, because a new cluster raises its format version only after its first election. */
+function propose<Result>(
+  calls: Calls,
+  command: KvCommand,
+  bytes: Uint8Array,
+  deliver: <Value>(command: KvCommand, value: Value) => Value | Promise<Value>,
+  options: CallOptions | undefined,
+  rules: Rules | undefined,
+  timeline: string | undefined,
+): Promise<Applied<Result>> {
+  const { clock } = calls.settings;
+  const conditions = (timeline === undefined ? packingOf(command) : undefined) ?? {
+    // In another timeline, the same id can belong to the lease of another client.
+    timeline: timeline ?? (refersToLease(command) ? calls.timeline : ""),
+    // The lease could otherwise end because the client has many other calls.
+    isUrgent: command.type === "renew-lease",
+    isWaiter: command.type === "acquire" && command.wait,
+  };
+  let deadline: number | undefined;
+  const accept = (index: LogIndex, value: unknown): Applied<Result> | Promise<Applied<Result>> => {
+    const { status } = value as KvResult;
+    if (status !== "invalid-command")
+      return deliver(command, { index, result: detached(value as Result) });
+    deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
+    if (clock.now() >= deadline) return Promise.reject(refusalError(status));
+    return pause(clock, REPEAT_AFTER_MS, options?.signal).then(send);
+  };
+  const send = (): Promise<Applied<Result>> =>
+    calls.propose(bytes, accept, options, rules, conditions);
+  return send();
+}
+
+/**
+ * Returns a function that sends a plain put without options. That is the most frequent call, and it needs little of `propose`: every
+ * member knows the command, and its result is always "ok". The function throws `RAFT_INVALID_COMMAND`.
+ */
+export function plainPuts(calls: Calls) {
+  const loop = loopOf(calls.settings.clock);
+  const accept = (index: LogIndex, value: unknown) =>
+    (value as KvResult).status === "ok"
+      ? loop.admit({ index, status: "ok", previous: undefined } as const)
+      : Promise.reject(refusalError("invalid-command"));
+  return (key: string, value: StoredValue) =>
+    calls.propose(encodePlainPut(key, value), accept, undefined, undefined, { packer: PUTS, key });
+}
+
+const PUTS: Packer = {
+  join: (puts) => encodePack(puts.filter((put) => put !== undefined)),
+  resultAt: (result) => result,
+};
+
+const JOBS: Packer = {
+  join: encodeJobPack,
+  resultAt(value, position) {
+    const result = value as KvResult;
+    if (result.status !== "packed") return result;
+    if (result.full.includes(position)) return FULL;
+    return result.updated.includes(position) ? UPDATED : ADDED;
+  },
+};
+
+/** Returns the conditions of a command that can share a log entry with others. */
+function packingOf(command: KvCommand): WriteConditions | undefined {
+  if (command.type === "put" && isPlain(command)) return { packer: PUTS, key: command.key };
+  return command.type === "enqueue" ? { packer: JOBS, key: command.id } : undefined;
+}
+
+function refersToLease(command: KvCommand): boolean {
+  if (command.type === "transaction") return [...command.then, ...command.else].some(refersToLease);
+  return "lease" in command && command.lease !== undefined;
+}
+
+/** The statuses of results that a client reports as errors. */
+export type Refusal = "invalid-command" | "lost" | "overloaded";
+
+interface Refused {
+  readonly key?: string | undefined;
+  readonly lease?: { readonly id: LogIndex } | undefined;
+}
+
+/** Returns the error for an operation that has the status "full". */
+export function fullQueueError(operation: JobTarget, result: OperationResult): RaftError {
+  return rejection("RAFT_OVERLOADED", fullQueueText(operation, result));
+}
+
+/** Returns the error for the result of a command that the client has checked. The error names the key and the lease of `operation`. */
+export function refusalError(status: Refusal, { key, lease }: Refused = {}): RaftError {
+  const subject = lease === undefined ? "the lease" : `the lease ${lease.id} for ${format(key)}`;
+  switch (status) {
+    case "invalid-command": {
+      const text = "some members run an older version, which does not support this command";
+      return rejection("RAFT_FORMAT_VERSION", `${text}: update all members, then try again`);
+    }
+    case "lost":
+      return rejection("RAFT_LOST", `${subject} has ended`);
+    case "overloaded": {
+      const text = `${subject} already has the maximum of 20,000 keys, locks and waiting requests`;
+      return rejection("RAFT_OVERLOADED", `${text}: delete some, or use another lease`);
+    }
+  }
+}
+
+/** Returns whether a client reports a result with this status as an error. */
+export function isRefusal(status: string): status is Refusal {
+  return status === "overloaded" || status === "invalid-command" || status === "lost";
+}
+
+/** Returns the scope of a call that consists of several requests. If its time is over, the error message is the result of `problem`. */
+export function callScope(
+  clock: Clock,
+  { signal, timeoutMs }: CallOptions,
+  problem: (timeoutMs: number) => string = () => "",
+): Scope {
+  const scope = new Scope(clock).endWith(signal, (cause) =>
+    rejection("RAFT_ABORTED", "the call was aborted", { cause }),
+  );
+  if (timeoutMs === undefined) return scope;
+  return scope.endAfter(timeoutMs, () => rejection("RAFT_TIMEOUT", problem(timeoutMs)));
+}

@@ -1,0 +1,600 @@
+/** The client of the key-value store: a `RaftClient` with a method for each operation. */
+
+import { Calls } from "../../raft/client/calls.ts";
+import { RaftClient } from "../../raft/client/client.ts";
+import type { CallOptions, ClientOptions, ReadOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { MemberChange, MembersChanged } from "../../raft/interfaces/members.ts";
+import type { Verification } from "../../raft/interfaces/verification.ts";
+import type { RemoteStatus } from "../../raft/protocol/status.ts";
+import { hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { escaping } from "../../raft/util/logging.ts";
+import { orReject } from "../../raft/util/promises.ts";
+import { STORE_NAME } from "../protocol/commands.ts";
+import type { Subscription } from "../protocol/jobs.ts";
+import type { KvListedLease } from "../protocol/leases.ts";
+import { rangeQuery } from "../protocol/keys.ts";
+import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
+import { leaseTtlRule } from "../protocol/leases.ts";
+import { fromStored } from "../protocol/values.ts";
+import type { KvValue, Plain } from "../protocol/values.ts";
+import type { Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
+import { loadCache } from "./cache.ts";
+import type { CacheOptions, KvCache } from "./cache.ts";
+import { plainPuts, storeCalls } from "./calls.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
+import { KvElection } from "./election.ts";
+import type { ElectionOptions } from "./election.ts";
+import { CronJobs } from "./jobs/cron.ts";
+import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
+import { JobIds, nameOf } from "../protocol/new-jobs.ts";
+import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
+import { KvQueue, KvTopic } from "./jobs/queue.ts";
+import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
+import type { ScheduleOptions } from "./jobs/schedules.ts";
+import {
+  changeFrom,
+  decoded,
+  numberIn,
+  incrementRules,
+  putRules,
+  stored,
+  storedOperation,
+  transactionCommand,
+  transactionFrom,
+  writeFrom,
+  writeRules,
+} from "./keys.ts";
+import type {
+  KvIncrement,
+  KvRange,
+  KvTransactionResult,
+  KvWrite,
+  IncrementOptions,
+  PutOptions,
+  Transaction,
+  WriteOptions,
+} from "./keys.ts";
+import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
+import type { GrantLeaseOptions, KvLease } from "./leases.ts";
+import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
+import type {
+  KvListedLock,
+  KvListedQueue,
+  KvListedSchedule,
+  ListLocksOptions,
+  ListOptions,
+} from "./lists.ts";
+import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
+import type { LockOptions, SemaphoreOptions } from "./locks.ts";
+import { machineClient } from "./machines.ts";
+import { KvService, prefixOf, register } from "./registry.ts";
+import type { KvRegistration, RegisterOptions } from "./registry.ts";
+import { KvTable, nameIn } from "./table.ts";
+import { TransactionCall } from "./transactions.ts";
+import type { TransactionClient } from "./transactions.ts";
+import { Turns } from "./turns.ts";
+import { watch } from "./watch.ts";
+import type { KvEvent, WatchOptions } from "./watch.ts";
+
+/** Options of a client of the store. */
+export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
+  /**
+   * TTL in milliseconds of this client's lease, from 2,000 to 86,400,000 (24 hours). Default 15,000. The locks, elections and
+   * registrations of the client belong to this lease. If the process dies, they end after this time. If the cluster is unavailable for
+   * about as long, the client loses them.
+   */
+  readonly leaseTtlMs?: number | undefined;
+  /**
+   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a cron job that fails,
+   * a cache that cannot follow the store, or a problem in the recovery of two-phase commit. Default: `console`.
+   */
+  readonly logger?: Logger | undefined;
+}
+
+const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
+
+/** The parts of a client that the features on top of it use: `quorate/http` and `quorate/two-phase`. */
+export interface ClientParts {
+  readonly calls: Calls;
+  readonly ids: JobIds;
+  readonly leases: ClientLeases;
+}
+
+const allParts = new WeakMap<KvClient, ClientParts>();
+
+/** Throws `RAFT_INVALID_OPTION` if this is no client. */
+export function partsOf(client: KvClient): ClientParts {
+  const parts = allParts.get(client);
+  if (parts === undefined) throwIfInvalid(["the client must be a result of connect or embed"]);
+  return parts as ClientParts;
+}
+
+/**
+ * A client of the key-value store. `connect` and `embed` return one.
+ *
+ * ```ts
+ * const db = connect(["10.0.0.1:7000", "10.0.0.2:7000"]);
+ * await db.put("greeting", "hello");
+ * const { value } = await db.get("greeting");
+ * await db.close();
+ * ```
+ *
+ * Calls that do not await each other run concurrently and can take effect in any order. They reject with the same errors as those
+ * of a `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes
+ * what happens when the members change. If the members run another state machine than the store, all calls reject with
+ * `RAFT_WRONG_STATE_MACHINE`.
+ */
+export class KvClient implements AsyncDisposable {
+  readonly #calls: Calls;
+  readonly #store: StoreCalls;
+  readonly #putPlain: ReturnType<typeof plainPuts>;
+  readonly #client: RaftClient;
+  readonly #leases: ClientLeases;
+  readonly #ids: JobIds;
+  readonly #locks: LockRequests;
+  readonly #turns: Turns;
+  readonly #cronJobs: CronJobs;
+
+  /**
+   * Users call `connect` or `embed`. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @internal
+   */
+  static connect(options: string | readonly string[] | KvClientOptions): KvClient {
+    const calls = new Calls(options, clientRules, STORE_NAME);
+    const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<KvClientOptions>;
+    const settings = { ...calls.settings, leaseTtlMs, logger: escaping(logger) };
+    return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
+  }
+
+  /** @internal */
+  constructor(calls: Calls, leases: ClientLeases) {
+    this.#calls = calls;
+    this.#store = leases.calls;
+    this.#putPlain = plainPuts(calls);
+    this.#ids = new JobIds(calls.settings);
+    this.#client = new RaftClient(calls);
+    this.#leases = leases;
+    this.#turns = new Turns(calls.settings.clock);
+    this.#locks = new LockRequests(leases);
+    this.#cronJobs = new CronJobs(leases, this.#ids);
+    allParts.set(this, { calls, ids: this.#ids, leases });
+  }
+
+  /** Returns the value of a key, which is `undefined` if the key does not exist. A key has 1 to 1,024 UTF-16 code units. */
+  get(key: string, options?: ReadOptions): Promise<KvRead> {
+    return this.#store.get(key, fromStored, options);
+  }
+
+  /**
+   * Returns keys and their values in the order of the keys' UTF-16 code units. The result shows the store at a single
+   * moment.
+   */
+  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange> {
+    const { index, answer } = await this.#store.ask(rangeQuery(range), options);
+    return { index, entries: answer.entries.map(decoded), more: answer.more };
+  }
+
+  /**
+   * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
+   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue` and `MAX_VALUE_LENGTH`).
+   */
+  put<Value extends Plain<Value>>(
+    key: string,
+    value: Value,
+    options?: PutOptions,
+  ): Promise<KvWrite> {
+    if (options === undefined) return orReject(() => this.#putPlain(key, stored(value)));
+    return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
+  }
+
+  /** Deletes a key. The `status` is `"ok"` even if the key did not exist. */
+  delete(key: string, options?: WriteOptions): Promise<KvWrite> {
+    return this.#write({ type: "delete", key, previous: options?.previous }, options);
+  }
+
+  /**
+   * Sets the key to `value`, or deletes it if `value` is `undefined`, but only if its current state matches `expected`.
+   * Otherwise `status` is `"mismatch"`, and `previous` is the current value. The key can expire as with `put`.
+   */
+  compareAndSet<Expected extends Plain<Expected>, Value extends Plain<Value>>(
+    key: string,
+    expected: Expectation<Expected>,
+    value: Value | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite> {
+    const operation = { key, expected, value, ...changeFrom(options) };
+    return this.#write({ type: "compare-and-set", ...operation }, options, putRules);
+  }
+
+  /**
+   * Appends to a string or to bytes. If the key does not exist, `value` becomes its value. The `status` is
+   * `"wrong-type"` if the current value has another type, and `"too-large"` if the new value would be longer than
+   * `MAX_VALUE_LENGTH`.
+   */
+  append(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<KvWrite> {
+    return this.#write({ type: "append", key, value, previous: options?.previous }, options);
+  }
+
+  /**
+   * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. The `status` is
+   * `"wrong-type"` if the current value is not a safe integer, and `"too-large"` if the sum would not be one.
+   *
+   * With `ttlMs`, a key that this call creates expires. Later increments do not extend its lifetime, so it counts within a window:
+   *
+   * ```ts
+   * const { value = Infinity } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
+   * if (value > 100) throw new Error("too many requests");
+   * ```
+   */
+  async increment(key: string, by: number = 1, options?: IncrementOptions): Promise<KvIncrement> {
+    const operation = { type: "increment", key, by, ttlMs: options?.ttlMs } as const;
+    const write = await this.#write(operation, options, incrementRules);
+    return { ...write, value: write.status === "ok" ? numberIn(write.previous) + by : undefined };
+  }
+
+  /**
+   * Returns a typed view of the keys that begin with `NAME/`. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * const users = db.table<{ name: string }>("users");
+   * await users.put("7", { name: "Ann" });                  // the key "users/7"
+   * await db.transaction(async (tx) => (await tx.table(users).get("7"))?.name);
+   * ```
+   */
+  table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value>;
+  /** Returns a table of a machine, with the type of its definition. Writes to it bypass the commands of the machine. */
+  table<Definition extends Machine, Name extends keyof Definition["tables"] & string>(
+    machine: Definition,
+    name: Name,
+  ): KvTable<ValueIn<Definition["tables"][Name]>>;
+  table(owner: string | Machine, name?: string): KvTable<unknown> {
+    return new KvTable(
+      this,
+      this.#calls,
+      this.#leases.settings.logger,
+      name === undefined ? (owner as string) : nameIn(owner, name),
+    );
+  }
+
+  /**
+   * Executes several operations that take effect together or not at all.
+   *
+   * ```ts
+   * const { status } = await db.transaction({
+   *   when: [{ key: "stock/7", expected: { type: "value", value: 3 } }],
+   *   then: [{ type: "put", key: "stock/7", value: 2 }],
+   *   else: [{ type: "get", key: "stock/7" }],
+   * });
+   * ```
+   *
+   * The `status` is `"committed"` if all conditions held, and `"conflict"` if one did not and `else` was executed. It is `"aborted"` if
+   * an operation failed; then nothing has changed. A transaction has at most 1,024 conditions and operations.
+   */
+  transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransactionResult>;
+  /**
+   * Calls a function that reads and writes keys, and resolves with its result after the writes have taken effect together.
+   *
+   * ```ts
+   * const answer = await db.transaction(async (tx) => {
+   *   const stock = await tx.get("stock/7");
+   *   if (stock === 0) return "sold out";
+   *   tx.increment("stock/7", -1);
+   *   return "ordered";
+   * });
+   * ```
+   *
+   * If another client has changed a value that the function has read, nothing is written and the function runs again, until `timeoutMs`
+   * has passed. So it must have no other effects. This also applies if it throws an error: then nothing is written, and the call rejects
+   * with this error only if all values that the function has read were current at the same moment.
+   *
+   * Functions of this client that conflict at a key take turns, each for at most a second. The time in the line counts for `timeoutMs`.
+   *
+   * The call never settles while the function is running, even if the time has passed or `signal` has aborted. Then the calls of `tx`
+   * reject.
+   */
+  transaction<Value>(
+    run: (tx: TransactionClient) => Value | Promise<Value>,
+    options?: CallOptions,
+  ): Promise<Value>;
+  async transaction(
+    transaction: Transaction | ((tx: TransactionClient) => unknown),
+    options?: CallOptions,
+  ): Promise<unknown> {
+    if (typeof transaction === "function") {
+      const { settings } = this.#calls;
+      const shared = { calls: this.#store, ids: this.#ids, turns: this.#turns, settings };
+      return new TransactionCall(shared, options).run(transaction);
+    }
+    const command = transactionCommand(transaction, this.#ids);
+    return transactionFrom(await this.#store.call(command, options));
+  }
+
+  /**
+   * Returns the commands and queries of a machine as methods. `options` apply to each call, `consistency` only to queries. Throws
+   * `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await db.use(seats).reserve("A1", "ann");
+   * ```
+   *
+   * If a command or a query throws, the call rejects with an error that has its `name`, `message` and plain fields, and the `outcome`
+   * `"rejected"`. Its `code` is `RAFT_COMMAND_FAILED` unless it has its own. Otherwise calls reject like writes and reads, and with
+   * `RAFT_INVALID_COMMAND` if the leader does not know them.
+   */
+  use<Definition extends Machine>(
+    machine: Definition,
+    options: ReadOptions = {},
+  ): MachineClient<Definition> {
+    return machineClient(this.#store, this.#ids, machine, options);
+  }
+
+  /**
+   * Delivers the state of a key, or of all keys with a prefix, and then every change.
+   *
+   * ```ts
+   * const config = new Map();
+   * for await (const event of db.watch({ prefix: "config/", signal })) {
+   *   if (event.type === "state") config.clear();
+   *   for (const { type, key, value } of event.changes) {
+   *     if (type === "put") config.set(key, value);
+   *     else config.delete(key);                        // "delete" or "expire"
+   *   }
+   * }
+   * ```
+   *
+   * The first event is the `state`, which includes all writes that were acknowledged before. Then each change arrives once and in log
+   * order, and all changes of one log index are in one event. The watch moves to another member if its member fails, and waits as
+   * long as there is no leader. If it is interrupted for so long, or its caller is so slow, that no member has all changes in
+   * between, it delivers the state again. So it does if the cluster was replaced or rolled back.
+   *
+   * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION`, and the same
+   * errors as a read if all members refuse the client or none has ever answered. It throws `RAFT_OVERLOADED` if the store keeps changing
+   * faster than the client can read the state. If a client has more than 1,000 watches and caches, changes can be 10 seconds late.
+   */
+  watch(options: WatchOptions): AsyncIterableIterator<KvEvent> {
+    return watch(this.#calls, options);
+  }
+
+  /**
+   * Resolves with a read-only `Map` of all keys with a prefix, which follows every change like a watch. While the cluster is
+   * unavailable, the cache keeps its last values. Rejects like a read.
+   */
+  cache(options: CacheOptions): Promise<KvCache> {
+    return loadCache(this.#calls, this.#leases.settings.logger, options);
+  }
+
+  /**
+   * Creates a lease, which the client renews until it is released. Pass it to `put` and `compareAndSet`: when it ends, its keys are
+   * deleted. Rejects like a write.
+   */
+  grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
+    return this.#leases.grant(options);
+  }
+
+  /**
+   * Returns a lock. Call `run`, `acquire` or `tryAcquire` to request it. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await db.lock("invoices").run(async (lock) => {
+   *   await storage.write(rows, { token: lock.token, signal: lock.signal });
+   * });
+   * ```
+   */
+  lock(name: string, options: LockOptions = {}): KvLock {
+    return new KvLock(this.#locks, lockFrom(name, options));
+  }
+
+  /**
+   * Returns a semaphore. Request a permit like a lock. An exclusive lock with the same name waits until all permits are released. Throws
+   * `RAFT_INVALID_OPTION`.
+   */
+  semaphore(name: string, options: SemaphoreOptions): KvLock {
+    return new KvLock(this.#locks, semaphoreFrom(name, options));
+  }
+
+  /**
+   * Returns an election, in which one of several clients becomes the leader. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await db.election("reports").run(async (leader) => {
+   *   await runCron({ token: leader.token, signal: leader.signal });
+   * }, { signal: shutdown });
+   * ```
+   */
+  election(name: string, options: ElectionOptions = {}): KvElection {
+    return new KvElection(
+      this.#locks,
+      this.#leases,
+      (selection) => this.watch(selection),
+      name,
+      options,
+    );
+  }
+
+  /**
+   * Registers this process as an instance of a service. If the lease is lost, for example because the process was blocked, the client
+   * registers it again. Resolves when the instance is registered. Rejects like a write.
+   */
+  register(service: string, options: RegisterOptions): Promise<KvRegistration> {
+    return register(this.#leases, service, options);
+  }
+
+  /** Resolves with the instances of a service, which follow the registry like a `cache`. Rejects like a read. */
+  async service(name: string, options?: CallOptions): Promise<KvService> {
+    const prefix = prefixOf(name);
+    const cache = await this.cache({ ...options, prefix });
+    return new KvService(cache, prefix, this.#calls.settings.random);
+  }
+
+  /**
+   * Returns a queue. Its workers, in any process, run the jobs that are added to it. Throws `RAFT_INVALID_OPTION`.
+   *
+   * ```ts
+   * await db.queue("mail").enqueue({ order: 7 });
+   * await db.queue("mail").work(async (job) => send(job.data), { signal: shutdown });
+   * ```
+   */
+  queue(name: string): KvQueue;
+  /** Returns a queue whose jobs have a type: that of the result of `defineQueue`, or the type argument. */
+  queue<Data extends Plain<Data>, Result = unknown>(
+    queue: QueueDefinition<Data, Result> | string,
+  ): KvQueue<Data, Result>;
+  queue(queue: Named): KvQueue {
+    return new KvQueue(this.#leases, this.#ids, nameOf(queue));
+  }
+
+  /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
+  topic(name: string): KvTopic;
+  /** Returns a topic whose messages have a type. */
+  topic<Data extends Plain<Data>>(name: string): KvTopic<Data>;
+  topic(name: string): KvTopic {
+    return new KvTopic(this.#store, this.#ids, name);
+  }
+
+  /**
+   * Runs `handler` at each occurrence of a cron expression or of `{ everyMs }`, in one of the processes that make this call. See docs/cron.md.
+   *
+   * ```ts
+   * void db.cron("report", "0 7 * * *", ({ scheduledAt }) => sendReport(scheduledAt), { timeZone: "Europe/Berlin" });
+   * ```
+   *
+   * This declares the `schedule` with this name, and starts a worker for the queue `cron/NAME`. Both happen in the background, and wait as long
+   * as the cluster is unavailable. If the handler throws an error or its process dies, the occurrence runs again with the same `id`. Errors go
+   * to the `logger` of the client. By default, an occurrence is skipped while the previous one has not ended.
+   *
+   * Resolves after `signal` has aborted or the client was closed. The schedule remains until `unschedule`. Rejects if all members refuse the
+   * client. Throws `RAFT_INVALID_OPTION` if an argument is invalid or the client already runs a cron job with this name, and `RAFT_STOPPED` if
+   * the client is closed.
+   */
+  cron(
+    name: string,
+    expression: CronTimes,
+    handler: CronHandler,
+    options: CronOptions = {},
+  ): Promise<void> {
+    return this.#cronJobs.run(name, expression, handler, options);
+  }
+
+  /**
+   * Adds a job to a queue at each occurrence of `cron` or `everyMs`. Every process can call this at its start: if the schedule already has these
+   * settings, nothing changes. Rejects like a write, and with `RAFT_INVALID_OPTION`, which names the wrong field of the expression.
+   *
+   * ```ts
+   * await db.schedule("report", { cron: "30 2 * * *", timeZone: "Europe/Berlin", queue: "reports" });
+   * ```
+   *
+   * The id of each job is the name of the schedule and the time in UTC, such as `"report/2030-01-01T01:30Z"`. Occurrences are as exact as the
+   * wall clocks of the members. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
+   * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
+   */
+  schedule<Data extends Plain<Data>>(name: string, options: ScheduleOptions<Data>): Promise<void> {
+    return setSchedule(this.#store, name, options);
+  }
+
+  /** Deletes a schedule. The jobs that it has added remain. Rejects like a write. */
+  unschedule(name: string, options?: CallOptions): Promise<void> {
+    return deleteSchedule(this.#store, name, options);
+  }
+
+  /** Returns the queues with their settings and the numbers of their jobs, in order of their names. Rejects like a read. */
+  listQueues(options: ListOptions = {}): Promise<readonly KvListedQueue[]> {
+    return listQueues(this.#store, options);
+  }
+
+  /** Returns which queues are subscribed to which topics, in order of the names of the topics. Rejects like a read. */
+  listSubscriptions(options: ListOptions = {}): Promise<readonly Subscription[]> {
+    return listSubscriptions(this.#store, options);
+  }
+
+  /** Returns the schedules in order of their names. Rejects like a read. */
+  listSchedules(options: ListOptions = {}): Promise<readonly KvListedSchedule[]> {
+    return listSchedules(this.#store, options);
+  }
+
+  /**
+   * Returns the requests that hold a lock or wait for one, in order of the names of the locks and then of their arrival. Semaphores are
+   * listed, too, and elections as `_election/NAME`. If `limit` is reached, any requests for the last lock can be missing. Rejects like a
+   * read.
+   */
+  listLocks(options: ListLocksOptions = {}): Promise<readonly KvListedLock[]> {
+    return listLocks(this.#store, options);
+  }
+
+  /**
+   * Returns the leases, oldest first: those of `grantLease`, and those that clients use for their locks and workers. If `limit` is reached,
+   * any leases can be missing, not only the newest. Rejects like a read.
+   */
+  listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
+    return listLeases(this.#store, options);
+  }
+
+  /**
+   * Ends the lease with this id, for example one from `listLeases` or `listLocks`. Its keys are deleted, and its client loses all locks,
+   * elections, registrations and jobs that belong to it. That client notices this only at its next renewal, after up to a third of the TTL.
+   * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write, and with
+   * `RAFT_FORBIDDEN` if this client has the role of an application.
+   */
+  async revokeLease(id: LogIndex, options?: CallOptions): Promise<void> {
+    await this.#store.call({ type: "revoke-lease", lease: id }, options);
+  }
+
+  /** Returns the status of the connected node, which is not necessarily the leader. */
+  status(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#client.status(options);
+  }
+
+  /** Waits until the cluster has a leader that answers, and returns the status of that leader. */
+  waitForLeader(options?: CallOptions): Promise<RemoteStatus> {
+    return this.#client.waitForLeader(options);
+  }
+
+  /** Adds and removes members; see `RaftClient.changeMembers`. */
+  changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {
+    return this.#client.changeMembers(change, options);
+  }
+
+  /** Cancels the change of the members that is in progress; see `RaftClient.cancelMemberChange`. */
+  cancelMemberChange(options?: CallOptions): Promise<MembersChanged> {
+    return this.#client.cancelMemberChange(options);
+  }
+
+  /** Transfers the leadership to the voter `target`, or to the most up-to-date one; see `RaftClient.transferLeadership`. */
+  transferLeadership(target?: string, options?: CallOptions): Promise<void> {
+    return this.#client.transferLeadership(target, options);
+  }
+
+  /** Compares the states of all members; see `RaftClient.verify`. */
+  verify(options?: CallOptions): Promise<Verification> {
+    return this.#client.verify(options);
+  }
+
+  /**
+   * Ends all leases, locks, elections, registrations and workers of this client, then closes all connections. The jobs of its workers run
+   * elsewhere. Unfinished calls reject with `RAFT_STOPPED`. Can be called more than once.
+   */
+  async close(): Promise<void> {
+    await this.#leases.close();
+    await this.#client.close();
+  }
+
+  /** Calls `close`, for `await using`. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #write(
+    operation: KvOperation<unknown>,
+    options: CallOptions | undefined,
+    rules: Rules = writeRules,
+  ): Promise<KvWrite> {
+    return orReject(() =>
+      this.#store
+        .call(storedOperation(operation), options, rules)
+        .then((applied) => writeFrom(applied, operation)),
+    );
+  }
+}

@@ -1,0 +1,51 @@
+/** Iterations over events that end with a signal. */
+
+import { onAbort } from "../../raft/util/scope.ts";
+
+/**
+ * Iterates over the events of a generator. The iteration ends at once and without an error when a signal aborts or the caller ends it, even if
+ * a call of `next` is waiting. A generator alone would only end after its next event, and ask the members until then.
+ */
+export class Events<Event> implements AsyncIterableIterator<Event, undefined> {
+  readonly #closing: AbortSignal;
+  readonly #signal: AbortSignal | undefined;
+  readonly #ending = new AbortController();
+  readonly #events: AsyncGenerator<Event, undefined>;
+
+  /** `closing` aborts when the client is closed. The calls of the generator must end when the signal that it gets aborts. */
+  constructor(
+    closing: AbortSignal,
+    signal: AbortSignal | undefined,
+    generate: (ending: AbortSignal) => AsyncGenerator<Event, undefined>,
+  ) {
+    this.#closing = closing;
+    this.#signal = signal;
+    this.#events = generate(this.#ending.signal);
+  }
+
+  async next(): Promise<IteratorResult<Event, undefined>> {
+    const end = (): void => this.#ending.abort();
+    if (this.#signal?.aborted === true) end();
+    // Only while a call is waiting, because the caller may never call again.
+    const ignore = this.#signal && onAbort(this.#signal, end);
+    try {
+      return await this.#events.next();
+    } catch (error) {
+      if (this.#ending.signal.aborted || this.#closing.aborted)
+        return { done: true, value: undefined };
+      throw error;
+    } finally {
+      ignore?.();
+    }
+  }
+
+  /** Ends the iteration. A call of `next` that is waiting ends at once. */
+  return(): Promise<IteratorResult<Event, undefined>> {
+    this.#ending.abort();
+    return this.#events.return(undefined);
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+}

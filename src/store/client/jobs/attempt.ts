@@ -1,0 +1,342 @@
+/** One attempt of a job: what the handler sees, and how the attempt ends. */
+
+import { createHash } from "node:crypto";
+import { channel } from "node:diagnostics_channel";
+import { isError, messageOf, RaftError } from "../../../raft/errors.ts";
+import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
+import { format, integer, isObject, throwIfInvalid } from "../../../raft/util/check-options.ts";
+import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
+import { valueFromJson } from "../../protocol/plain-data.ts";
+import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
+import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
+import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
+import type { TransactionOperation } from "../../protocol/transactions.ts";
+import type { TransactionWrites } from "../transactions.ts";
+
+/** A job, as its handler sees it. */
+export interface KvJob<Data = unknown> {
+  /** The id that `enqueue` has set, or a unique one. Later jobs, and those of other queues, can have the same id. */
+  readonly id: string;
+  /**
+   * A UUID that no other job has. It is the same in all attempts, also after `redrive`. Pass it to other services, so that they recognize a
+   * repeated call.
+   */
+  readonly idempotencyKey: string;
+  readonly data: Data;
+  /** Number of this attempt, starting at 1. */
+  readonly attempt: number;
+  /**
+   * Aborts if the attempt ends before the handler. Then the result of a handler that has read this property has no effect. The reason is a `RaftError`. Its code is
+   * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `attemptTimeoutMs` of the
+   * queue have passed, `RAFT_ABORTED` if the job was cancelled or deleted, and `RAFT_STOPPED` if the worker stops.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Makes the job a dead letter when the handler has returned or thrown: it does not run again. The writes of the handler have no effect. Reasons are
+   * cut after 1,000 characters.
+   */
+  deadLetter(reason: string): void;
+  /**
+   * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked for
+   * a pause. This attempt does not count, later jobs with the same key keep waiting, and the writes of the handler have no effect. Throws
+   * `RAFT_INVALID_OPTION`.
+   */
+  retryAfter(delayMs: number): void;
+  /**
+   * Reports how far the job has come, for `KvQueue.get` and the page. Call it as often as you like: only the last value is sent, four times
+   * per second. It is plain data of at most 1,000 characters as JSON text. Otherwise this throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
+   */
+  progress(value: unknown): void;
+}
+
+/** Processes a job. The job is done when the function has returned, and runs again if it throws an error. Its value is the result of the job. */
+export type JobHandler<Data = unknown, Result = unknown> = (
+  job: KvJob<Data>,
+  tx: TransactionWrites,
+) => Returned<Result> | PromiseLike<Returned<Result>>;
+
+/** `void` allows `return job.deadLetter(reason)` and `return job.retryAfter(ms)`. */
+type Returned<Result> = Result | void;
+
+/** The value that a handler has returned, or the error that it has thrown. */
+export type Outcome = { readonly value: unknown } | { readonly error: unknown };
+
+/** Time in milliseconds for which an aborted attempt waits for its handler if the worker stops. Otherwise, this is the minimum. */
+export const ABORTED_MS = 1000;
+
+const LOST =
+  "the job was cancelled or deleted, or runs elsewhere because this process was blocked for too long";
+
+/** Calls a handler. Never rejects. */
+export async function outcomeOf(call: () => unknown): Promise<Outcome> {
+  try {
+    return { value: await call() };
+  } catch (error) {
+    return { error };
+  }
+}
+
+export class JobAttempt implements KvJob {
+  readonly job: ClaimedJob;
+  /** The last progress that the job has recorded. */
+  recorded: string | undefined;
+  /** Gets the progress that the handler reports. */
+  onReport: ((claim: number, report: string) => void) | undefined;
+  readonly #clock: Clock;
+  readonly #save: (progress: string, step: string | undefined) => Promise<boolean>;
+  #attempt: number;
+  /** Why the attempt was aborted. */
+  #reason: RaftError | undefined;
+  /** Only created if the handler reads `signal`. */
+  #ending: AbortController | undefined;
+  #data: { readonly parsed: unknown } | undefined;
+  /** The end of the attempt that the handler has chosen. It also counts if the handler throws an error afterwards. */
+  #end: JobEnd | undefined;
+  #hasHandlerEnded = false;
+  /** Whether the handler waits for `record`, or was stopped by it. Then no step is to blame if the lease is given up. */
+  #isBetweenSteps = false;
+  /** Ends the time of the handler. */
+  #timer: Timer | undefined;
+  /** When an aborted attempt stops waiting for its handler, in milliseconds of the clock. */
+  #waitUntil = Infinity;
+  /** Time in milliseconds for which the attempt waits for its handler after a timeout. */
+  #graceMs = 0;
+  #stopWaiting: () => void = () => undefined;
+
+  /** `save` records progress. It returns false if the claim is lost. */
+  constructor(
+    job: ClaimedJob,
+    clock: Clock,
+    save: (progress: string, step: string | undefined) => Promise<boolean>,
+  ) {
+    this.job = job;
+    this.recorded = job.progress;
+    this.#clock = clock;
+    this.#save = save;
+    this.#attempt = job.attempt;
+  }
+
+  get id(): string {
+    return this.job.id;
+  }
+
+  get idempotencyKey(): string {
+    return uuidOf(this.job.identity);
+  }
+
+  /** Parsed when it is first read, so that invalid data counts as an error of the handler. */
+  get data(): unknown {
+    try {
+      this.#data ??= { parsed: valueFromJson(this.job.data) };
+      return this.#data.parsed;
+    } catch (cause) {
+      const text = `the data of the job is not plain data: ${messageOf(cause)}`;
+      throw new RaftError("RAFT_INVALID_COMMAND", text, { cause });
+    }
+  }
+
+  get attempt(): number {
+    return this.#attempt;
+  }
+
+  /** Whether the handler has called `deadLetter` or `retryAfter`. */
+  get hasChosenEnd(): boolean {
+    return this.#end !== undefined;
+  }
+
+  /** Like `signal.aborted`, but does not count as reading the signal. */
+  get isAborted(): boolean {
+    return this.#reason !== undefined;
+  }
+
+  get signal(): AbortSignal {
+    if (this.#ending === undefined) {
+      this.#ending = new AbortController();
+      if (this.#reason !== undefined) this.#ending.abort(this.#reason);
+    }
+    return this.#ending.signal;
+  }
+
+  /** If the attempt has recorded progress, this is undone before, unless `isFinal` is set. */
+  deadLetter(reason: string, isFinal: boolean = false): void {
+    this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
+  }
+
+  retryAfter(delayMs: number): void {
+    const rounded = Number.isFinite(delayMs) ? Math.ceil(delayMs) : delayMs;
+    throwIfInvalid(integer(0, MAX_DELAY_MS)("the delay of retryAfter", rounded));
+    this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
+  }
+
+  progress(value: unknown): void {
+    const report = reportFrom(value);
+    if (!this.#hasHandlerEnded) this.onReport?.(this.job.claim, report);
+  }
+
+  /** The job ends when the handler has returned, because its progress was undone. */
+  undone(): void {
+    this.#end = { claim: this.job.claim, type: "undone" };
+  }
+
+  /**
+   * Saves progress for the next attempts. `step` names a step that begins now, with its own attempts and time limit. Rejects if the signal has
+   * aborted, but even then tries to save the progress.
+   */
+  async record(progress: string, step: string | undefined): Promise<void> {
+    this.#isBetweenSteps = true;
+    const isSaved = await this.#save(progress, step);
+    if (isSaved && step !== undefined) {
+      this.#attempt = 1;
+      this.#startTimer();
+    }
+    if (this.#reason !== undefined) throw this.#reason;
+    if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
+    this.recorded = progress;
+    this.#isBetweenSteps = false;
+  }
+
+  /** Starts the handler and waits for it. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
+  async run(start: () => Promise<Outcome>, graceMs: number): Promise<Outcome | undefined> {
+    this.#graceMs = graceMs;
+    this.#startTimer();
+    const stopped = new Promise<undefined>((resolve) => {
+      this.#stopWaiting = () => resolve(undefined);
+    });
+    const outcome = await Promise.race([start(), stopped]);
+    this.#hasHandlerEnded = true;
+    this.#timer?.cancel();
+    return outcome;
+  }
+
+  #startTimer(): void {
+    const { timeoutMs } = this.job;
+    if (timeoutMs === undefined || this.#reason !== undefined || this.#hasHandlerEnded) return;
+    const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
+    const late = new RaftError("RAFT_TIMEOUT", text);
+    this.#timer?.cancel();
+    this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late, this.#graceMs));
+  }
+
+  /** Aborts the signal of the handler, unless it has ended, and waits for it for up to `graceMs`. Later calls can only shorten this time. */
+  abort(reason: RaftError, graceMs: number = 0): void {
+    const waitMs = Math.max(graceMs, ABORTED_MS);
+    if (this.#hasHandlerEnded || this.#clock.now() + waitMs >= this.#waitUntil) return;
+    this.#waitUntil = this.#clock.now() + waitMs;
+    this.#timer?.cancel();
+    this.#timer = this.#clock.setTimer(waitMs, () => this.#stopWaiting());
+    if (this.#reason !== undefined) return;
+    this.#reason = reason;
+    this.#ending?.abort(reason);
+  }
+
+  /** Returns how the attempt ends. `operations` are the writes of the handler. */
+  endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): JobEnd {
+    const { claim } = this.job;
+    const reason = this.#reason;
+    if (reason?.code === "RAFT_LOST" && this.#isBetweenSteps) return { claim, type: "returned" };
+    // A handler that has never looked at its signal has done all of its work. The members decide whether its result still counts.
+    const isComplete = reason?.code === "RAFT_LOST" && this.#ending === undefined;
+    if ((reason !== undefined && !isComplete) || outcome === undefined) {
+      if (reason?.code !== "RAFT_TIMEOUT" && reason?.code !== "RAFT_LOST")
+        return { claim, type: "returned" };
+      return { claim, type: "failed", reason: reason.message };
+    }
+    if (this.#end !== undefined) return this.#end;
+    if ("error" in outcome) return { claim, type: "failed", reason: reasonFrom(outcome.error) };
+    return { claim, type: "done", operations, ...resultFrom(outcome.value) };
+  }
+
+  /** Returns what has become of the attempt. `result` is the answer of the members to `end`. */
+  newsAfter(end: JobEnd, result: EndResult): Pick<KvJobEvent, "type" | "reason"> {
+    if (result.status === "lost" || end.type === "returned") {
+      return { type: "lost", reason: this.#reason?.message ?? LOST };
+    }
+    if (result.status === "ok" && !("reason" in end)) return { type: end.type };
+    const reason = "reason" in result ? result.reason : "reason" in end ? end.reason : "";
+    const isFinal = end.type === "dead" && end.isFinal;
+    const isLast = end.type === "dead" || this.attempt >= this.job.maxAttempts;
+    const isUndoneNext = this.recorded !== undefined && !this.job.isUndoing && !isFinal;
+    return { type: isLast && !isUndoneNext ? "dead" : "failed", reason };
+  }
+}
+
+/**
+ * Derives a UUID from a text. It has the form of version 4, because some services accept no other keys. The result must never change, because
+ * the attempts of a job can run in different versions.
+ */
+export function uuidOf(text: string): string {
+  const hex = createHash("sha256").update(text).digest("hex");
+  return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
+}
+
+/** Converts the value of a handler. Many handlers return something by chance, such as a `Response`, so no value makes the job fail. */
+function resultFrom(value: unknown): { result?: string; resultProblem?: string } | undefined {
+  if (value === undefined) return undefined;
+  try {
+    return { result: jsonFrom("the result", value) };
+  } catch (error) {
+    return { resultProblem: reasonFrom(error) };
+  }
+}
+
+/** Returns the text that the members store for an error or another value. */
+export function reasonFrom(value: unknown): string {
+  try {
+    const text = textOf(value) || "an error without a message";
+    return text.slice(0, MAX_REASON_LENGTH).toWellFormed();
+  } catch {
+    return "the error cannot be converted to text";
+  }
+}
+
+/** Maximum number of errors in a reason, because an error can be its own cause. */
+const MAX_CAUSES = 5;
+
+/** Returns the messages of an error and of its causes. For example, `fetch` only says that it has failed, and its cause says why. */
+function textOf(value: unknown): string {
+  if (value === undefined) return "no reason was given";
+  if (isObject(value) && !isError(value)) return format(value);
+  const texts: string[] = [];
+  let error: unknown = value;
+  for (let count = 0; count < MAX_CAUSES && error !== undefined; count += 1) {
+    const text = messageOf(error);
+    if (!texts.some((known) => known.includes(text))) texts.push(text);
+    error = isError(error) ? error.cause : undefined;
+  }
+  return texts.filter((text) => text !== "").join(": ");
+}
+
+/** A message of the channel. Each attempt has one with the type `"started"`, and one of another type when it has ended. */
+export interface KvJobEvent {
+  readonly type:
+    | "started"
+    /** The handler has returned, and its writes have taken effect. */
+    | "done"
+    /** The attempt has failed. The job runs again, or the steps of the saga are undone. */
+    | "failed"
+    /** The worker has stopped, or has lost the job before the members confirmed its end. The job runs again, unless its end had reached them. */
+    | "lost"
+    /** The handler has called `retryAfter`. The job runs again. */
+    | "postponed"
+    /** All steps of the saga were undone. */
+    | "undone"
+    /** The job is a dead letter now. */
+    | "dead";
+  readonly queue: string;
+  /** The id of the job. */
+  readonly id: string;
+  /** Number of the attempt, starting at 1. */
+  readonly attempt: number;
+  /** The value that the handler has returned. */
+  readonly value?: unknown;
+  /** The error that the handler has thrown. */
+  readonly error?: unknown;
+  /** Says why the attempt has failed or was lost. */
+  readonly reason?: string | undefined;
+}
+
+const events = channel("quorate:job");
+
+export function reportJob(event: KvJobEvent): void {
+  if (events.hasSubscribers) events.publish(event);
+}

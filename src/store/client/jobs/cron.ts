@@ -1,0 +1,214 @@
+/** Cron jobs: a schedule, a queue of its own and a worker. Every process declares all three, and the cluster has the first two once. */
+
+import { isRaftError, messageOf } from "../../../raft/errors.ts";
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  isObject,
+  throwIfInvalid,
+} from "../../../raft/util/check-options.ts";
+import type { Rules } from "../../../raft/util/check-options.ts";
+import type { Scope } from "../../../raft/util/scope.ts";
+import { cronRule } from "../../protocol/cron.ts";
+import { queueRule } from "../../protocol/job-operations.ts";
+import type { ClientLeases } from "../leases.ts";
+import { listSchedules } from "../lists.ts";
+import type { TransactionWrites } from "../transactions.ts";
+import { reasonFrom } from "./attempt.ts";
+import type { JobAttempt, KvJob } from "./attempt.ts";
+import type { JobIds } from "../../protocol/new-jobs.ts";
+import { KvQueue, queueRules, workRules } from "./queue.ts";
+import type { QueueOptions, WorkOptions } from "./queue.ts";
+import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";
+import type { ScheduleOptions } from "./schedules.ts";
+
+/** Options for `cron`. They mean the same as for a schedule, a queue and a worker. */
+export interface CronOptions
+  extends
+    Pick<ScheduleOptions, "timeZone" | "overlap" | "catchUpMs">,
+    Pick<QueueOptions, "maxAttempts" | "backoff" | "attemptTimeoutMs">,
+    Pick<WorkOptions, "graceMs" | "signal"> {}
+
+/** A cron expression, or the time between two occurrences in milliseconds. */
+export type CronTimes = string | { readonly everyMs: number };
+
+/** One occurrence of a cron job, as its handler sees it. */
+export interface CronJob extends Omit<KvJob, "data"> {
+  /** The moment of the occurrence. Unlike the current time, it is the same in all attempts, and if the job starts late. */
+  readonly scheduledAt: Date;
+}
+
+/** Runs one occurrence. It runs again if the function throws an error. The writes to `tx` take effect when it has returned. */
+export type CronHandler = (job: CronJob, tx: TransactionWrites) => unknown;
+
+const cronRules: Rules<keyof CronOptions> = {
+  timeZone: scheduleRules.timeZone,
+  overlap: scheduleRules.overlap,
+  catchUpMs: scheduleRules.catchUpMs,
+  maxAttempts: queueRules.maxAttempts,
+  backoff: queueRules.backoff,
+  attemptTimeoutMs: queueRules.attemptTimeoutMs,
+  graceMs: workRules.graceMs,
+  signal: workRules.signal,
+};
+
+/** Time in milliseconds between a failed declaration and the next one. */
+const RETRY_MS = 1000;
+
+/** Time in milliseconds between two checks of whether the cluster was replaced. */
+const CHECK_MS = 60_000;
+
+/** Number of dead letters that remain. A queue stops if they pile up, but a cron job must go on after a long series of failures. */
+const KEPT_DEAD_LETTERS = 100;
+
+/** The cron jobs of one client. */
+export class CronJobs {
+  readonly #leases: ClientLeases;
+  readonly #ids: JobIds;
+  readonly #running = new Map<string, Scope>();
+
+  constructor(leases: ClientLeases, ids: JobIds) {
+    this.#leases = leases;
+    this.#ids = ids;
+  }
+
+  /** Throws instead of rejecting if an argument is invalid, because callers rarely await the result. */
+  run(name: string, cron: CronTimes, handler: CronHandler, options: CronOptions): Promise<void> {
+    throwIfInvalid(queueRule("the name of a cron job", name));
+    checkName(name);
+    if (isObject(cron)) checkOptions(cron, { everyMs: scheduleRules.everyMs }, ["everyMs"]);
+    else throwIfInvalid(cronRule("the cron expression", cron));
+    throwIfInvalid(anyFunction("the handler", handler));
+    checkOptions(options, cronRules);
+    if (isObject(cron)) checkZoneOfInterval(options.timeZone);
+    // Each occurrence would run only one of the two handlers.
+    if (this.#running.get(name)?.hasEnded === false)
+      throwIfInvalid([`this client already runs a cron job ${format(name)}: choose another name`]);
+    this.#leases.closing.throwIfAborted();
+    const scope = this.#leases.scopeOf({ signal: options.signal });
+    this.#running.set(name, scope);
+    const queue = new KvQueue(this.#leases, this.#ids, `cron/${name}`);
+    const job = new RunningCron(this.#leases, scope, queue, { ...options, name, cron, handler });
+    return job.run().finally(() => {
+      scope.end();
+      scope.dispose();
+      if (this.#running.get(name) === scope) this.#running.delete(name);
+    });
+  }
+}
+
+interface Definition extends CronOptions {
+  readonly name: string;
+  readonly cron: CronTimes;
+  readonly handler: CronHandler;
+}
+
+class RunningCron {
+  readonly #leases: ClientLeases;
+  readonly #scope: Scope;
+  readonly #queue: KvQueue;
+  readonly #definition: Definition;
+
+  constructor(leases: ClientLeases, scope: Scope, queue: KvQueue, definition: Definition) {
+    this.#leases = leases;
+    this.#scope = scope;
+    this.#queue = queue;
+    this.#definition = definition;
+  }
+
+  run(): Promise<void> {
+    const { graceMs, signal } = this.#definition;
+    void this.#keepDeclared();
+    return this.#queue.work((job, tx) => this.#handle(job, tx), { graceMs, signal });
+  }
+
+  /**
+   * Declares the job once, and again only if the cluster is replaced or rolled back. Otherwise, the old processes of a rolling deployment
+   * would bring back the old expression.
+   */
+  async #keepDeclared(): Promise<void> {
+    let declaredIn: string | undefined;
+    let reported: string | undefined;
+    while (!this.#scope.hasEnded) {
+      try {
+        if (declaredIn !== this.#leases.calls.timeline) await this.#declare();
+        declaredIn = this.#leases.calls.timeline;
+        await this.#scope.sleep(CHECK_MS);
+      } catch (error) {
+        // Waiting for a leader is normal, and the worker reports if no member answers.
+        const code = isRaftError(error) ? error.code : "";
+        if (!this.#scope.hasEnded && code !== "RAFT_TIMEOUT" && code !== reported) {
+          this.#warn(`is not scheduled yet, and the client keeps trying: ${messageOf(error)}`);
+          reported = code;
+        }
+        await this.#scope.sleep(RETRY_MS);
+      }
+    }
+  }
+
+  async #declare(): Promise<void> {
+    const { name, cron, timeZone, overlap, catchUpMs } = this.#definition;
+    const { maxAttempts, backoff, attemptTimeoutMs } = this.#definition;
+    const { signal } = this.#scope;
+    // The schedule skips occurrences. This limit also holds for jobs that are added by hand.
+    const maxRunning = overlap === "allow" ? await this.#limitWithOverlap() : 1;
+    await this.#queue.configure({ maxAttempts, backoff, attemptTimeoutMs, maxRunning }, { signal });
+    const times = typeof cron === "string" ? { cron } : cron;
+    const schedule = { ...times, timeZone, overlap, catchUpMs, queue: this.#queue.name, signal };
+    await setSchedule(this.#leases.calls, name, schedule);
+  }
+
+  /** Removes the limit of an earlier declaration without overlap, but keeps one that `configure` has set. */
+  async #limitWithOverlap(): Promise<null | undefined> {
+    const all = await listSchedules(this.#leases.calls, { signal: this.#scope.signal });
+    const found = all.find(({ name }) => name === this.#definition.name);
+    return found?.overlap === "skip" ? null : undefined;
+  }
+
+  async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
+    const { name, handler } = this.#definition;
+    const { maxAttempts } = (job as JobAttempt).job;
+    const { id, idempotencyKey, attempt } = job;
+    // If this fails, the next occurrence tries again.
+    if (attempt === 1) this.#deleteOldDeadLetters().catch(() => undefined);
+    // A job that was added by hand has no time in its id.
+    const time = id.startsWith(`${name}/`) ? Date.parse(id.slice(name.length + 1)) : NaN;
+    const scheduledAt = new Date(time || this.#leases.settings.clock.wallTime());
+    const deadLetter = (reason: string): void => job.deadLetter(reason);
+    const progress = (value: unknown): void => job.progress(value);
+    const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
+    const cronJob = {
+      id,
+      idempotencyKey,
+      attempt,
+      scheduledAt,
+      deadLetter,
+      retryAfter,
+      progress,
+      // The result of a handler that has read the signal does not count if the lease was given up.
+      get signal() {
+        return job.signal;
+      },
+    };
+    try {
+      return await handler(cronJob, tx);
+    } catch (error) {
+      const occurrence = `for ${scheduledAt.toISOString()} (attempt ${attempt} of ${maxAttempts})`;
+      if (!this.#scope.hasEnded) this.#warn(`has failed ${occurrence}: ${reasonFrom(error)}`);
+      throw error;
+    }
+  }
+
+  async #deleteOldDeadLetters(): Promise<void> {
+    const { signal } = this.#scope;
+    const { jobs: letters } = await this.#queue.list({ state: "dead", limit: 1_000, signal });
+    // `delete` would also delete the newer job with the same id.
+    for (const { id, isSuperseded } of letters.slice(0, -KEPT_DEAD_LETTERS))
+      if (!isSuperseded) await this.#queue.delete(id, { signal });
+  }
+
+  #warn(text: string): void {
+    this.#leases.settings.logger?.warn(`the cron job ${format(this.#definition.name)} ${text}`);
+  }
+}

@@ -1,0 +1,87 @@
+/** Adds many jobs with few commands. Each command is small enough that other writes need not wait long for it. */
+
+import { callRules } from "../../../raft/client/calls.ts";
+import type { CallOptions } from "../../../raft/client/options.ts";
+import type { LogIndex } from "../../../raft/core/types.ts";
+import { isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
+import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util/check-options.ts";
+import { encodeCommand } from "../../protocol/commands.ts";
+import type { EnqueueOperation } from "../../protocol/job-operations.ts";
+import { jobOperation, jobRules } from "../../protocol/new-jobs.ts";
+import type { JobIds, JobOptions } from "../../protocol/new-jobs.ts";
+import { fullQueueError } from "../calls.ts";
+import type { StoreCalls } from "../calls.ts";
+
+/** A job for `enqueueMany`. */
+export interface NewJob<Data = unknown> extends JobOptions {
+  readonly data: Data;
+}
+
+/** The result of `enqueue`. */
+export interface KvEnqueued {
+  /** The option `id`, or the unique id that the job got instead. */
+  readonly id: string;
+  /** Log index at which the queue has accepted the job. */
+  readonly index: LogIndex;
+  /** `"updated"` if a job with this `id` was waiting, which now has the new data and options. */
+  readonly status: "added" | "updated";
+}
+
+/** Maximum number of jobs in a command, and their maximum size together. */
+const MAX_JOBS = 1_000;
+const MAX_BYTES = 2 ** 20;
+
+const newJobRules = { data: anything, ...jobRules };
+
+/** See `KvQueue.enqueueMany`. */
+export async function enqueueMany(
+  {
+    calls,
+    ids,
+    queue,
+  }: { readonly calls: StoreCalls; readonly ids: JobIds; readonly queue: string },
+  jobs: readonly NewJob[],
+  options: CallOptions,
+): Promise<readonly KvEnqueued[]> {
+  throwIfInvalid(must("an array", Array.isArray)("the jobs", jobs));
+  checkOptions(options, callRules);
+  const added: KvEnqueued[] = [];
+  try {
+    for (const then of partsOf(queue, jobs, ids)) {
+      const command = { type: "transaction", when: [], then, else: [] } as const;
+      const { index, result } = await calls.call(command, options);
+      if (result.status === "aborted")
+        throw fullQueueError({ type: "enqueue", queue }, result.cause);
+      for (const [at, { id }] of then.entries()) {
+        const status = result.results[at]?.status === "updated" ? "updated" : "added";
+        added.push({ id, index, status });
+      }
+    }
+    return added;
+  } catch (cause) {
+    if (added.length === 0 || !isRaftError(cause)) throw cause;
+    const text = `the first ${added.length} of ${jobs.length} jobs were added, but then: ${cause.message}`;
+    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
+  }
+}
+
+/** Checks all jobs, and returns the operations of each command. */
+function partsOf(queue: string, jobs: readonly NewJob[], ids: JobIds): EnqueueOperation[][] {
+  const parts: EnqueueOperation[][] = [];
+  let bytes = 0;
+  for (const [at, job] of jobs.entries()) {
+    try {
+      checkOptions(job, newJobRules);
+      const operation = jobOperation({ ...job, type: "enqueue", queue }, ids);
+      const { length } = encodeCommand(operation);
+      const last = parts.at(-1);
+      const fits = last !== undefined && last.length < MAX_JOBS && bytes + length <= MAX_BYTES;
+      if (fits) last.push(operation);
+      else parts.push([operation]);
+      bytes = fits ? bytes + length : length;
+    } catch (error) {
+      throw isRaftError(error) ? rejection(error.code, `jobs[${at}]: ${error.message}`) : error;
+    }
+  }
+  return parts;
+}

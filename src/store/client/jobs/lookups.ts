@@ -1,0 +1,177 @@
+/** Reads the jobs of a queue: one by its id, a page of a list, or the result of a job when it has ended. */
+
+import { callRules, readRules } from "../../../raft/client/calls.ts";
+import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
+import { RaftError } from "../../../raft/errors.ts";
+import {
+  anything,
+  checkOptions,
+  format,
+  integer,
+  oneOf,
+} from "../../../raft/util/check-options.ts";
+import type { JobPriority } from "../../protocol/job-operations.ts";
+import { JOB_STATES } from "../../protocol/jobs.ts";
+import type { JobState, JobStatus } from "../../protocol/jobs.ts";
+import { dataIn } from "../../protocol/plain-data.ts";
+import type { ClientLeases } from "../leases.ts";
+
+/** A job as `get` and `list` return it. */
+export interface KvJobInfo<Data = unknown, Result = unknown> {
+  readonly id: string;
+  /** `"delayed"`: the job is not due yet, or waits for its next attempt. `"dead"`: a dead letter. `"undone"`: a saga that was undone. */
+  readonly state: JobState;
+  readonly data: Data;
+  readonly key: string | undefined;
+  readonly group: string | undefined;
+  readonly priority: JobPriority;
+  /** Number of attempts so far, including one that is running. */
+  readonly attempts: number;
+  /** The last value of `job.progress`, which can be from an earlier attempt. */
+  readonly progress: unknown;
+  /** The value that the handler has returned, if the job is done. */
+  readonly result: Result | undefined;
+  /** Says why `result` is missing, if this value was too large or not plain data. */
+  readonly resultProblem: string | undefined;
+  /** The reason of the last failure, even if a later attempt has succeeded. For a saga that was undone: at which step it stopped, and why. */
+  readonly error: string | undefined;
+  /** When the job was added or redriven. `undefined` for a dead letter. All times are estimates: they depend on wall clocks. */
+  readonly addedAt: Date | undefined;
+  /** When a delayed job becomes due, or a waiting one became due. */
+  readonly dueAt: Date | undefined;
+  /** The start of the attempt that is running or has finished the job. */
+  readonly startedAt: Date | undefined;
+  /** When the job has finished or become a dead letter. */
+  readonly endedAt: Date | undefined;
+  /** The name of the machine that runs or has run that attempt. */
+  readonly host: string | undefined;
+  /** The id of its process. */
+  readonly process: number | undefined;
+  /** Whether this is a dead letter in a list, and a later job had its id. */
+  readonly isSuperseded: boolean;
+}
+
+/** Options for `KvQueue.list`. `timeoutMs` limits each of its reads. */
+export interface ListJobsOptions extends ReadOptions {
+  /** Default: all jobs that are waiting, delayed or running. */
+  readonly state?: JobState | undefined;
+  /** The value of `next` in the previous page of the same list. */
+  readonly after?: string | undefined;
+  /** Maximum number of jobs, from 1 to 1,000. Default 100. */
+  readonly limit?: number | undefined;
+}
+
+/** A page of a list of jobs. */
+export interface KvJobPage<Data = unknown, Result = unknown> {
+  readonly jobs: readonly KvJobInfo<Data, Result>[];
+  /** Pass it as `after` to get the next page, which can be empty. `undefined` at the end of the list. */
+  readonly next: string | undefined;
+}
+
+/** The last moment that a `Date` can have. Members accept later ones. */
+const MAX_DATE_MS = 8.64e15;
+
+const listRules = {
+  ...readRules,
+  state: oneOf(...JOB_STATES),
+  after: anything,
+  limit: integer(1, 1_000),
+};
+
+export class JobLookups {
+  readonly #leases: ClientLeases;
+  readonly #queue: string;
+
+  constructor(leases: ClientLeases, queue: string) {
+    this.#leases = leases;
+    this.#queue = queue;
+  }
+
+  async get(id: string, options: ReadOptions | undefined): Promise<KvJobInfo | undefined> {
+    const query = { type: "job", queue: this.#queue, id } as const;
+    const { job, time } = (await this.#leases.calls.ask(query, options)).answer;
+    return job && this.#infoOf(job, time);
+  }
+
+  async list(options: ListJobsOptions): Promise<KvJobPage> {
+    checkOptions(options, listRules);
+    const { state, after, limit = 100, ...rest } = options;
+    const query = { type: "jobs", queue: this.#queue, state } as const;
+    const jobs: KvJobInfo[] = [];
+    let next = after;
+    do {
+      const part = { ...query, after: next, limit: limit - jobs.length };
+      const { answer } = await this.#leases.calls.ask(part, rest);
+      jobs.push(...answer.jobs.map((job) => this.#infoOf(job, answer.time)));
+      ({ next } = answer);
+    } while (next !== undefined && jobs.length < limit);
+    return { jobs, next };
+  }
+
+  async result(id: string, options: CallOptions): Promise<unknown> {
+    checkOptions(options, callRules);
+    const { calls } = this.#leases;
+    const name = `the job ${format(id)} of the queue ${format(this.#queue)}`;
+    const query = { type: "job", queue: this.#queue, id } as const;
+    const scope = this.#leases.scopeOf(options, `${name} has not ended`);
+    const { signal } = scope;
+    try {
+      const { job, since } = (await scope.race(calls.wait(query, { signal }, undefined))).answer;
+      if (since === undefined) return resultOf(name, job);
+      const ended = calls.wait({ ...query, since }, { signal }, calls.timeline);
+      return resultOf(name, (await scope.race(ended)).answer.job);
+    } finally {
+      scope.dispose();
+    }
+  }
+
+  /** `now` is the cluster time of the answer in milliseconds. */
+  #infoOf(job: JobStatus, now: number): KvJobInfo {
+    const { id, state, key, priority, attempt, resultProblem, error, host, process, time } = job;
+    // A member that has applied no command since its start does not know the time.
+    const latest = Math.max(now, state === "delayed" ? (job.addedAt ?? 0) : time);
+    const { epoch = this.#leases.settings.clock.wallTime() - latest } = job;
+    const dateOf = (moment: number | undefined): Date | undefined =>
+      moment === undefined ? undefined : new Date(epoch + moment);
+    const isQueued = state === "waiting" || state === "delayed";
+    return {
+      id,
+      state,
+      data: dataIn(job.data),
+      key,
+      group: job.group,
+      priority,
+      attempts: attempt,
+      progress: job.report === undefined ? undefined : dataIn(job.report),
+      result: job.result === undefined ? undefined : dataIn(job.result),
+      resultProblem,
+      error,
+      addedAt: dateOf(job.addedAt),
+      dueAt:
+        job.at === undefined
+          ? dateOf(isQueued ? time : undefined)
+          : new Date(Math.min(job.at, MAX_DATE_MS)),
+      startedAt: dateOf(state === "running" ? time : job.startedAt),
+      endedAt: dateOf(isQueued || state === "running" ? undefined : time),
+      host,
+      process,
+      isSuperseded: job.isSuperseded ?? false,
+    };
+  }
+}
+
+/** Returns the result of a job that has ended, or throws an error that says why there is none. */
+function resultOf(name: string, job: JobStatus | undefined): unknown {
+  if (job === undefined) {
+    const causes = "it was never added, was deleted, or has finished and is not kept any more";
+    throw new RaftError("RAFT_UNKNOWN_JOB", `${name} does not exist: ${causes}`);
+  }
+  const { state, result, resultProblem, error = "no reason was given" } = job;
+  if (state === "cancelled") throw new RaftError("RAFT_JOB_FAILED", `${name} was cancelled`);
+  if (state !== "done") {
+    const fate = state === "dead" ? "is a dead letter" : "was undone";
+    throw new RaftError("RAFT_JOB_FAILED", `${name} ${fate}: ${error}`);
+  }
+  if (resultProblem === undefined) return result === undefined ? undefined : dataIn(result);
+  throw new RaftError("RAFT_NO_RESULT", `${name} is done, but has no result: ${resultProblem}`);
+}

@@ -1,0 +1,585 @@
+/** The queues and topics of a client. */
+
+import { callRules } from "../../../raft/client/calls.ts";
+import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
+import { isRaftError, rejection } from "../../../raft/errors.ts";
+import {
+  abortSignal,
+  anyFunction,
+  anything,
+  checkOptions,
+  format,
+  group,
+  integer,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../../raft/util/check-options.ts";
+import type { Rules } from "../../../raft/util/check-options.ts";
+import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
+import { changeOf, MAX_CONCURRENCY, rateRules, settingsRules } from "../../protocol/jobs.ts";
+import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol/jobs.ts";
+import { dataIn } from "../../protocol/plain-data.ts";
+import { loopOf } from "../event-loop.ts";
+import { Events } from "../events.ts";
+import { fullQueueError } from "../calls.ts";
+import type { StoreCalls } from "../calls.ts";
+import type { ClientLeases } from "../leases.ts";
+import type { JobHandler } from "./attempt.ts";
+import { jobOperation, jobRules, messageRules, nameOf, timeOf } from "../../protocol/new-jobs.ts";
+import type {
+  JobIds,
+  JobOptions,
+  MessageOptions,
+  Named,
+  QueueFor,
+} from "../../protocol/new-jobs.ts";
+import { enqueueMany } from "./enqueue-many.ts";
+import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
+import { JobLookups } from "./lookups.ts";
+import type { KvJobInfo, KvJobPage, ListJobsOptions } from "./lookups.ts";
+import { Worker } from "./worker.ts";
+import type { ResultOf } from "../../protocol/commands.ts";
+import { listSchedules, listSubscriptions } from "../lists.ts";
+
+/** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
+export interface QueueOptions {
+  /** Number of failed attempts after which a job becomes a dead letter, from 1 to 1,000. Default 5. */
+  readonly maxAttempts?: number | null | undefined;
+  /** The time until a job that has failed runs again. */
+  readonly backoff?:
+    | {
+        /** Time in milliseconds after the first failed attempt. It doubles with each further one. Default 1,000. */
+        readonly baseMs?: number | null | undefined;
+        /** Maximum time in milliseconds. Default 3,600,000 (an hour). A higher `baseMs` raises it, unless both are given. */
+        readonly maxMs?: number | null | undefined;
+      }
+    | null
+    | undefined;
+  /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
+  readonly maxRunning?: number | null | undefined;
+  /**
+   * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Starts from before the limit was set
+   * do not count. Default: no limit.
+   */
+  readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
+  /** Maximum duration of an attempt in milliseconds, from 1 up to 100 years. An attempt that takes longer has failed. Default: no limit. */
+  readonly attemptTimeoutMs?: number | null | undefined;
+  /**
+   * The finished jobs that the queue keeps for `get`, `list` and `result`. Despite these limits, it keeps a job for 10 seconds, unless it then
+   * has more than 10,000 finished jobs or 32 MiB.
+   */
+  readonly keep?:
+    | {
+        /** Maximum number, from 0 to 10,000. Default 1,000. */
+        readonly jobs?: number | null | undefined;
+        /** Maximum size of their data, results and errors, from 0 to 32 MiB. Default 4 MiB. */
+        readonly bytes?: number | null | undefined;
+        /** Time in milliseconds after which a job is deleted, or up to a tenth later. Default 86,400,000 (a day). */
+        readonly ageMs?: number | null | undefined;
+      }
+    | null
+    | undefined;
+}
+
+/** Options for `enqueue`. `timeoutMs` limits the call, and `attemptTimeoutMs` each attempt of the job. */
+export interface EnqueueOptions extends JobOptions, CallOptions {}
+
+/** The new time of a job: in `delayMs` milliseconds, or `at` a moment on the clock of the leader. */
+export type RescheduleOptions = CallOptions &
+  ({ readonly delayMs: number } | { readonly at: Date });
+
+/** Options for `work`. */
+export interface WorkOptions {
+  /** Maximum number of jobs that this worker runs at the same time, from 1 to 1,000. Default 10. */
+  readonly concurrency?: number | undefined;
+  /**
+   * Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. A job that has timed out or was
+   * cancelled waits as long for its handler to end, but at least a second.
+   */
+  readonly graceMs?: number | undefined;
+  /** Stops the worker. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The state of a queue. */
+export interface KvQueueStatus {
+  /** Number of jobs that could run now, or that wait for another job with the same key or id. */
+  readonly waiting: number;
+  /** Number of jobs that are not due yet, or wait for their next attempt. */
+  readonly delayed: number;
+  readonly running: number;
+  /** Number of dead letters. With 1,000 of them, the queue starts no jobs. */
+  readonly dead: number;
+  /** Number of jobs that have finished since the queue was created. */
+  readonly finished: number;
+  /** Number of sagas that were undone since the queue was created. */
+  readonly undone: number;
+  readonly isPaused: boolean;
+}
+
+/** A job that has failed for the last time. */
+export interface KvDeadLetter<Data = unknown> {
+  readonly id: string;
+  readonly data: Data;
+  /** The message of the last error, or the argument of `deadLetter`. */
+  readonly reason: string;
+  /** Number of attempts. */
+  readonly attempts: number;
+  /** When the last attempt failed, by the wall clock of its machine. */
+  readonly diedAt: Date;
+  /** Whether a later job had the same id. Then `redrive` does not run this one, except to undo the steps of a saga. */
+  readonly isSuperseded: boolean;
+}
+
+/** The result of `deleteDeadLetters`. */
+export interface KvDeletedDeadLetters {
+  /** Number of dead letters that were deleted. */
+  readonly deleted: number;
+  /** Number of dead letters that remain, because they are sagas with steps that were not undone. */
+  readonly kept: number;
+}
+
+/** The status of a queue that does not exist. */
+const NO_JOBS: KvQueueStatus = {
+  waiting: 0,
+  delayed: 0,
+  running: 0,
+  dead: 0,
+  finished: 0,
+  undone: 0,
+  isPaused: false,
+};
+
+const backoffRules = {
+  baseMs: changeOf(settingsRules.baseMs),
+  maxMs: changeOf(settingsRules.maxMs),
+};
+const keepRules = {
+  jobs: changeOf(settingsRules.keepJobs),
+  bytes: changeOf(settingsRules.keepBytes),
+  ageMs: changeOf(settingsRules.keepMs),
+};
+export const queueRules: Rules<keyof QueueOptions> = {
+  maxAttempts: changeOf(settingsRules.maxAttempts),
+  backoff: changeOf(group(backoffRules)),
+  maxRunning: changeOf(settingsRules.maxRunning),
+  rateLimit: changeOf(group(rateRules, ["max", "perMs"])),
+  attemptTimeoutMs: changeOf(settingsRules.timeoutMs),
+  keep: changeOf(group(keepRules)),
+};
+const enqueueRules = { ...callRules, ...jobRules };
+export const workRules: Rules<keyof WorkOptions> = {
+  concurrency: integer(1, MAX_CONCURRENCY),
+  graceMs: integer(0, MAX_DELAY_MS),
+  signal: abortSignal,
+};
+
+/** A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write. */
+export class KvQueue<Data = unknown, Result = unknown> {
+  readonly name: string;
+  readonly #calls: StoreCalls;
+  readonly #leases: ClientLeases;
+  readonly #lookups: JobLookups;
+  readonly #ids: JobIds;
+
+  /**
+   * Use `KvClient.queue` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
+  constructor(leases: ClientLeases, ids: JobIds, name: string) {
+    throwIfInvalid(queueRule("the name of a queue", name));
+    this.name = name;
+    this.#calls = leases.calls;
+    this.#leases = leases;
+    this.#lookups = new JobLookups(leases, name);
+    this.#ids = ids;
+  }
+
+  /**
+   * Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. Rejects
+   * like a write, and with `RAFT_INVALID_OPTION`.
+   */
+  async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
+    checkOptions(settings, queueRules);
+    const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
+    const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
+    await this.#calls.call(
+      { type: "configure-queue", queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
+      options,
+    );
+  }
+
+  /**
+   * Adds a job. When the call has resolved, the job is replicated, and runs until it is done or a dead letter.
+   *
+   * `data` is plain data of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
+   * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if 100,000 jobs of the queue are waiting or delayed.
+   */
+  async enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
+    checkOptions(options, enqueueRules);
+    const operation = { ...options, type: "enqueue", queue: this.name, data } as const;
+    const { signal, timeoutMs } = options;
+    const command = jobOperation(operation, this.#ids);
+    const { index, result } = await this.#calls.call(command, { signal, timeoutMs });
+    if (result.status === "full") throw fullQueueError(command, result);
+    return { id: command.id, index, status: result.status };
+  }
+
+  /**
+   * Adds jobs in this order, and returns the result for each. If one is invalid, none is added. Rejects like `enqueue`.
+   *
+   * Up to 1,000 jobs with 1 MiB together are added all at once, or not at all. More jobs are added in parts of this size, each with its own time
+   * limit. If a later part fails, the earlier ones remain: the error says how many jobs they have, and its `outcome` is `"unknown"`.
+   */
+  enqueueMany(
+    jobs: readonly NewJob<Data>[],
+    options: CallOptions = {},
+  ): Promise<readonly KvEnqueued[]> {
+    return enqueueMany({ calls: this.#calls, ids: this.#ids, queue: this.name }, jobs, options);
+  }
+
+  /**
+   * Changes the time of a job that is waiting or delayed, also between two attempts. `{ delayMs: 0 }` makes it due now. Returns false if there is
+   * no such job, for example because it is running or has ended.
+   */
+  async reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    checkOptions(options, { ...callRules, delayMs: anything, at: anything });
+    const { delayMs, at, ...rest }: CallOptions & Pick<JobOptions, "delayMs" | "at"> = options;
+    if ((delayMs ?? at) === undefined) throwIfInvalid(["reschedule needs either delayMs or at"]);
+    const command = { type: "reschedule", queue: this.name, id, delayMs, at: timeOf(at) } as const;
+    return (await this.#calls.call(command, rest)).result.status === "ok";
+  }
+
+  /**
+   * Returns how many jobs the queue has, for example for an autoscaler. If the queue does not exist yet, all numbers are 0. Rejects like a
+   * read.
+   */
+  async status(options?: ReadOptions): Promise<KvQueueStatus> {
+    const query = { type: "queues", after: undefined, limit: 1, queue: this.name } as const;
+    const [found = NO_JOBS] = (await this.#calls.ask(query, options)).answer.queues;
+    const { waiting, delayed, running, dead, finished, undone, isPaused } = found;
+    return { waiting, delayed, running, dead, finished, undone, isPaused };
+  }
+
+  /**
+   * Returns the job with this id, or `undefined` if it was never added, was deleted, or has finished and is not kept any more. If the id was
+   * used again, this is the job that runs next, or else the one that has ended last. Rejects like a read.
+   */
+  get(id: string, options?: ReadOptions): Promise<KvJobInfo<Data, Result> | undefined> {
+    return this.#lookups.get(id, options) as Promise<KvJobInfo<Data, Result> | undefined>;
+  }
+
+  /**
+   * Returns a page of the jobs in a state. Jobs that are waiting, delayed or running are in order of their ids. Dead letters begin with the
+   * oldest one, and finished jobs with the newest one. A page can be read in parts, at different moments. Rejects like a read.
+   */
+  list(options: ListJobsOptions = {}): Promise<KvJobPage<Data, Result>> {
+    return this.#lookups.list(options) as Promise<KvJobPage<Data, Result>>;
+  }
+
+  /**
+   * Waits until a job is done, and returns the value of its handler. By default, there is no time limit. If the id is used again, this is the
+   * result of the last job that was added before the call, or of a later one.
+   *
+   * Rejects with `RAFT_JOB_FAILED` if the job is a dead letter, was cancelled or was undone, with `RAFT_UNKNOWN_JOB` if `get` would not find
+   * it, and with `RAFT_NO_RESULT` if it is done, but the value was not plain data of at most 16 KiB. Otherwise rejects like a read, or with
+   * `RAFT_LOST` if the cluster is replaced. The job goes on if the call is aborted or times out.
+   */
+  result(id: string, options: CallOptions = {}): Promise<Result> {
+    return this.#lookups.result(id, options) as Promise<Result>;
+  }
+
+  /**
+   * Runs the jobs of this queue. A job is done when `handler` has returned, and its writes to `tx` take effect at the same moment. If the
+   * handler throws an error, nothing is written and the job runs again later.
+   *
+   * ```ts
+   * await db.queue("mail").work(async (job, tx) => {
+   *   await send(job.data, { idempotencyKey: job.idempotencyKey, signal: job.signal });
+   *   tx.increment("mails");
+   * }, { signal: shutdown });
+   * ```
+   *
+   * A job can run more than once, for example if its process has died before the end was replicated. So `handler` must be able to repeat it.
+   *
+   * When `signal` aborts, the worker starts no more jobs, and lets handlers run for `graceMs`. Then it aborts their signals and returns their
+   * jobs to the queue. The call resolves when all handlers have ended, but does not wait for those that ignore their signal. It also
+   * resolves when the client is closed. While the cluster is unavailable or not founded yet, it waits. If no member has ever answered, it also
+   * tells the `logger` of the client. Rejects like a read if all members refuse the client, and with `RAFT_STOPPED` if the client is closed already.
+   */
+  async work(handler: JobHandler<Data, Result>, options: WorkOptions = {}): Promise<void> {
+    throwIfInvalid(anyFunction("the first argument", handler));
+    checkOptions(options, workRules);
+    this.#leases.closing.throwIfAborted();
+    const { concurrency = 10, graceMs = 10_000, signal } = options;
+    const settings = { queue: this.name, concurrency, graceMs, ids: this.#ids };
+    const worker = new Worker(this.#leases, {
+      ...settings,
+      handler: handler as JobHandler,
+    });
+    await worker.run(signal);
+  }
+
+  /**
+   * Delivers all dead letters of the queue, and then each new one. Ends without an error when `signal` aborts or the client is closed. Throws
+   * the same errors as `work`.
+   */
+  deadLetters(
+    options: { readonly signal?: AbortSignal | undefined } = {},
+  ): AsyncIterableIterator<KvDeadLetter<Data>> {
+    checkOptions(options, { signal: abortSignal });
+    this.#leases.closing.throwIfAborted();
+    return new Events(this.#leases.closing, options.signal, (ending) => this.#deadLetters(ending));
+  }
+
+  /**
+   * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
+   * a later job had its id, so that older data never runs after newer data. Jobs that die during the call, also for the second time, remain dead letters.
+   *
+   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be running already.
+   */
+  async redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
+    checkOptions(options, { ...callRules, id: anything });
+    const { id, ...rest } = options;
+    const command = { type: "redrive", queue: this.name, id } as const;
+    let [count, after] = [0, 0];
+    for (let until: number | undefined; until === undefined || after < until;) {
+      const { result } = await this.#calls.call({ ...command, after, until }, rest);
+      count += result.count;
+      ({ after, until } = result);
+    }
+    return count;
+  }
+
+  /**
+   * Deletes all dead letters that the queue has now. If sagas are among them, steps may have started that were not undone. So they remain,
+   * unless `sagas` is true. Then these steps are never undone. Other jobs with the same ids also remain.
+   *
+   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be deleted already.
+   */
+  async deleteDeadLetters(
+    options: CallOptions & { readonly sagas?: boolean | undefined } = {},
+  ): Promise<KvDeletedDeadLetters> {
+    checkOptions(options, { ...callRules, sagas: trueOrFalse });
+    const { sagas: withProgress = false, ...rest } = options;
+    const deletion = { type: "delete-dead-letters", queue: this.name, withProgress } as const;
+    let [deleted, kept, after] = [0, 0, 0];
+    for (let until: number | undefined; until === undefined || after < until;) {
+      const { result } = await this.#calls.call({ ...deletion, after, until }, rest);
+      deleted += result.count;
+      kept += result.kept;
+      ({ after, until } = result);
+    }
+    return { deleted, kept };
+  }
+
+  /**
+   * Starts no more jobs, on any worker, until `resume` is called. Jobs that are running continue. Rejects with `RAFT_INVALID_COMMAND` if the
+   * queue does not exist, because its name may be misspelled. A queue is created by its first job, worker or call of `configure`.
+   */
+  pause(options?: CallOptions): Promise<void> {
+    return this.#pause(true, options);
+  }
+
+  /** Starts jobs again. Rejects like `pause`. */
+  resume(options?: CallOptions): Promise<void> {
+    return this.#pause(false, options);
+  }
+
+  /**
+   * Cancels the job with this id. Returns false if the job does not exist or is a dead letter. The steps of a saga are undone.
+   *
+   * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler, but jobs with the same
+   * key or id do, for up to the `graceMs` of the worker. Until then, the job counts as running.
+   */
+  async cancel(id: string, options?: CallOptions): Promise<boolean> {
+    const command = { type: "cancel-job", queue: this.name, id } as const;
+    return (await this.#calls.call(command, options)).result.status === "ok";
+  }
+
+  /** Like `cancel`, but also deletes the dead letters and the finished job with this id, and does not undo the steps of a saga. */
+  async delete(id: string, options?: CallOptions): Promise<boolean> {
+    const { result } = await this.#calls.call(
+      { type: "delete-job", queue: this.name, id },
+      options,
+    );
+    return result.status !== "not-found";
+  }
+
+  /**
+   * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and sagas that have started a step remain. Jobs that are added
+   * during the call can remain, too. Workers go on meanwhile, unless the queue is paused.
+   *
+   * The time limit is for each 1,000 jobs, or 1 MiB. If the call rejects, some may be deleted already.
+   */
+  empty(options?: CallOptions): Promise<KvEmptied> {
+    return emptyQueue(this.#calls, this.name, false, options);
+  }
+
+  /**
+   * Deletes the queue with all its jobs, dead letters, finished jobs, settings, subscriptions and schedules. The signals of running jobs
+   * abort, and sagas are not undone. Returns false if there was nothing to delete.
+   *
+   * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The time limit is for each of
+   * several steps. If the call rejects, the queue can be paused and partly deleted: call it again.
+   */
+  async remove(options?: CallOptions): Promise<boolean> {
+    const queue = this.name;
+    // Otherwise, waiting jobs would start in the places of those that are deleted.
+    await this.#calls.call({ type: "pause-queue", queue, isPaused: true }, options);
+    const hadSources = await endSources(this.#calls, queue, options);
+    await emptyQueue(this.#calls, queue, true, options);
+    await this.deleteDeadLetters({ ...options, sagas: true });
+    const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
+    return hadSources || result.status === "ok";
+  }
+
+  async #pause(isPaused: boolean, options: CallOptions | undefined): Promise<void> {
+    const command = { type: "pause-queue", queue: this.name, isPaused } as const;
+    const { result } = await this.#calls.call(command, options);
+    if (result.status !== "not-found") return;
+    const text = `there is no queue ${format(this.name)}`;
+    const advice = "check the name, or create the queue with `configure`, a worker or a job";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
+  }
+
+  async *#deadLetters(signal: AbortSignal): AsyncGenerator<KvDeadLetter<Data>, undefined> {
+    let timeline: string | undefined;
+    for (let after = 0; ;) {
+      const query = { type: "dead-letters", queue: this.name, after, wait: true } as const;
+      let list: DeadLetterList;
+      try {
+        list = (await this.#calls.wait(query, { signal }, timeline)).answer;
+      } catch (error) {
+        if (!isRaftError(error, "RAFT_LOST")) throw error;
+        // The positions of another timeline are different.
+        [after, timeline] = [0, undefined];
+        continue;
+      }
+      [after, timeline] = [list.position, this.#calls.timeline];
+      for (const letter of list.letters) {
+        await loopOf(this.#leases.settings.clock).admit(undefined);
+        if (signal.aborted) return undefined;
+        yield deadLetterFrom(letter) as KvDeadLetter<Data>;
+      }
+    }
+  }
+}
+
+function keepOf(keep: QueueOptions["keep"] = {}): SettingsChanges {
+  const { jobs, bytes, ageMs } = keep ?? { jobs: null, bytes: null, ageMs: null };
+  return { keepJobs: jobs, keepBytes: bytes, keepMs: ageMs };
+}
+
+function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
+  const { id, data, reason, attempt, diedAt, isSuperseded } = letter;
+  return {
+    id,
+    data: dataIn(data),
+    reason,
+    attempts: attempt,
+    diedAt: new Date(diedAt),
+    isSuperseded,
+  };
+}
+
+/** Options for `publish`. */
+export interface PublishOptions extends MessageOptions, CallOptions {}
+
+/** A topic, which all clients share. It exists without having been created. All calls reject with the same errors as a write. */
+export class KvTopic<Data = unknown> {
+  readonly name: string;
+  readonly #calls: StoreCalls;
+  readonly #ids: JobIds;
+
+  /**
+   * Use `KvClient.topic` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
+  constructor(calls: StoreCalls, ids: JobIds, name: string) {
+    throwIfInvalid(queueRule("the name of a topic", name));
+    this.name = name;
+    this.#calls = calls;
+    this.#ids = ids;
+  }
+
+  /** Adds all later messages to a queue as jobs. Every process can call this. Rejects with `RAFT_INVALID_OPTION` beyond 100 queues. */
+  subscribe(queue: QueueFor<Data> | string, options?: CallOptions): Promise<void> {
+    return this.#subscribe(nameOf(queue), true, options);
+  }
+
+  /** Ends the subscription of a queue. The jobs that it already has remain. */
+  unsubscribe(queue: Named, options?: CallOptions): Promise<void> {
+    return this.#subscribe(nameOf(queue), false, options);
+  }
+
+  /**
+   * Adds a job with this data to each queue that is subscribed. The jobs have the same id. Rejects like `KvQueue.enqueue`. If one of the
+   * queues is full, no queue gets a job.
+   */
+  async publish(data: Data, options: PublishOptions = {}): Promise<Omit<KvEnqueued, "status">> {
+    checkOptions(options, { ...callRules, ...messageRules });
+    const { id, ...rest } = options;
+    const command = jobOperation({ type: "publish", topic: this.name, data, id }, this.#ids);
+    const { index, result } = await this.#calls.call(command, rest);
+    if (result.status === "full") throw fullQueueError(command, result);
+    return { id: command.id, index };
+  }
+
+  async #subscribe(queue: string, isSubscribed: boolean, options?: CallOptions): Promise<void> {
+    throwIfInvalid(queueRule("the name of a queue", queue));
+    const command = { type: "subscribe", topic: this.name, queue, isSubscribed } as const;
+    const { result } = await this.#calls.call(command, options);
+    if (result.status !== "full") return;
+    const text = `the topic ${format(this.name)} already has 100 queues`;
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `${text}: unsubscribe one to make room for ${format(queue)}`,
+    );
+  }
+}
+
+/** The result of `empty`. */
+export interface KvEmptied {
+  /** Number of waiting and delayed jobs that were deleted. */
+  readonly deleted: number;
+  /** Number of waiting and delayed jobs that remain, because they are sagas that have started a step. */
+  readonly kept: number;
+}
+
+async function emptyQueue(
+  calls: StoreCalls,
+  queue: string,
+  withBegun: boolean,
+  options: CallOptions | undefined,
+): Promise<KvEmptied> {
+  let [deleted, kept] = [0, 0];
+  let next: ResultOf<"empty-queue">["next"];
+  do {
+    const { result } = await calls.call(
+      { type: "empty-queue", queue, withBegun, ...next },
+      options,
+    );
+    deleted += result.count;
+    kept += result.kept;
+    ({ next } = result);
+  } while (next !== undefined);
+  return { deleted, kept };
+}
+
+/** Deletes the subscriptions and the schedules of a queue. Returns whether it had any. */
+async function endSources(
+  calls: StoreCalls,
+  queue: string,
+  options: CallOptions | undefined,
+): Promise<boolean> {
+  const isOwn = (source: { readonly queue: string }): boolean => source.queue === queue;
+  const subscriptions = (await listSubscriptions(calls, options ?? {})).filter(isOwn);
+  for (const { topic } of subscriptions)
+    await calls.call({ type: "subscribe", topic, queue, isSubscribed: false }, options);
+  const schedules = (await listSchedules(calls, options ?? {})).filter(isOwn);
+  for (const { name } of schedules) await calls.call({ type: "delete-schedule", name }, options);
+  return subscriptions.length + schedules.length > 0;
+}

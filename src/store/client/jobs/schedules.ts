@@ -1,0 +1,106 @@
+/** The calls of a client for schedules. */
+
+import { callRules } from "../../../raft/client/calls.ts";
+import type { CallOptions } from "../../../raft/client/options.ts";
+import { rejection } from "../../../raft/errors.ts";
+import {
+  anything,
+  checkOptions,
+  format,
+  throwIfInvalid,
+} from "../../../raft/util/check-options.ts";
+import type { Rules } from "../../../raft/util/check-options.ts";
+import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
+import type { KvValue } from "../../protocol/plain-data.ts";
+import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
+import type { StoreCalls } from "../calls.ts";
+import { jsonFrom, nameOf } from "../../protocol/new-jobs.ts";
+import type { Named, QueueDefinition } from "../../protocol/new-jobs.ts";
+
+/**
+ * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. Its default is `{}`
+ * if `queue` is a name.
+ */
+export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
+  (
+    | { readonly queue: QueueDefinition<Data>; readonly data: Data }
+    | { readonly queue: string; readonly data?: Data | undefined }
+  );
+
+/** The occurrences of a schedule. */
+interface ScheduleTimes extends CallOptions {
+  /**
+   * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30 from
+   * Monday to Friday. With six fields, the first is the second. See docs/cron.md for `@daily`, `L`, `#` and `?`. If neither field for days begins
+   * with `*` or `?`, one of them is enough.
+   */
+  readonly cron?: string | undefined;
+  /** Instead of `cron`: the time between two occurrences in milliseconds, at least 1,000. They are at the multiples of it since 1970. */
+  readonly everyMs?: number | undefined;
+  /** The name of the time zone of `cron`, such as `"Europe/Berlin"`. Default `"UTC"`. */
+  readonly timeZone?: string | undefined;
+  /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
+  readonly overlap?: "skip" | "allow" | undefined;
+  /**
+   * If the cluster was unavailable, the latest missed occurrence adds a job if it is not older than this, in milliseconds. Default 3,600,000 (an
+   * hour). An occurrence that is less than a minute late always adds a job.
+   */
+  readonly catchUpMs?: number | undefined;
+}
+
+const rulesOfCommand = scheduleCommands["set-schedule"].fields;
+export const scheduleRules: Rules<keyof ScheduleOptions> = {
+  ...callRules,
+  cron: cronRule,
+  everyMs: rulesOfCommand.everyMs,
+  timeZone: timeZoneRule,
+  queue: (name, queue) => rulesOfCommand.queue(name, nameOf(queue as Named)),
+  data: anything,
+  overlap: rulesOfCommand.overlap,
+  catchUpMs: rulesOfCommand.catchUpMs,
+};
+
+/** Creates or replaces a schedule. */
+export async function setSchedule(
+  calls: StoreCalls,
+  name: string,
+  options: ScheduleTimes & { readonly queue: Named; readonly data?: unknown },
+): Promise<void> {
+  checkName(name);
+  checkOptions(options, scheduleRules, ["queue"]);
+  const problem = problemOfTimes(options);
+  if (problem !== undefined) throwIfInvalid([problem]);
+  if (options.everyMs !== undefined) checkZoneOfInterval(options.timeZone);
+  const { cron, everyMs, timeZone = "UTC", data = {}, overlap = "skip" } = options;
+  const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
+  const queue = nameOf(options.queue);
+  const settings = { cron, timeZone, queue, data: jsonFrom("data", data), overlap, catchUpMs };
+  const command = { type: "set-schedule", name, ...settings, everyMs } as const;
+  const { result } = await calls.call(command, { signal, timeoutMs });
+  if (result.status !== "full") return;
+  const text = `the schedule ${format(name)} was refused, because there are already 10,000`;
+  throw rejection(
+    "RAFT_OVERLOADED",
+    `${text}: find unused ones with listSchedules, and unschedule them`,
+  );
+}
+
+export async function deleteSchedule(
+  calls: StoreCalls,
+  name: string,
+  options?: CallOptions,
+): Promise<void> {
+  checkName(name);
+  await calls.call({ type: "delete-schedule", name }, options);
+}
+
+/** Refuses a time zone next to `everyMs`. The caller would expect a day to begin at local midnight. */
+export function checkZoneOfInterval(timeZone: string = "UTC"): void {
+  if (timeZone === "UTC") return;
+  const problem = "timeZone has no effect with everyMs, which counts from 1970 in UTC";
+  throwIfInvalid([`${problem}: use a cron expression for ${format(timeZone)}, or leave it out`]);
+}
+
+export function checkName(name: string): void {
+  throwIfInvalid(rulesOfCommand.name("the name of a schedule", name));
+}

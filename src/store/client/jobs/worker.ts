@@ -1,0 +1,403 @@
+/**
+ * Runs the jobs of a queue. A worker registers with the lease of its client, and the members assign jobs to it. If the lease is lost, the
+ * worker aborts its handlers and registers again. The old registration still returns its results and its jobs, because the members may
+ * have the lease for longer.
+ *
+ * A handler can still run although its attempt has ended or is lost, because it does not react to its signal. Until it has ended, the
+ * worker asks for fewer jobs. So the number of running handlers does not exceed the concurrency.
+ */
+
+import { isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
+import type { RaftErrorCode } from "../../../raft/errors.ts";
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import { anything, format } from "../../../raft/util/check-options.ts";
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
+import { loopOf } from "../event-loop.ts";
+import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
+import { CollectedWrites } from "../transactions.ts";
+import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
+import type { JobHandler } from "./attempt.ts";
+import { ProgressReports } from "./progress.ts";
+import type { JobIds } from "../../protocol/new-jobs.ts";
+import { onAbort, pause, Scope } from "../../../raft/util/scope.ts";
+
+export interface WorkerSettings {
+  readonly queue: string;
+  readonly handler: JobHandler;
+  /** Maximum number of handlers that run at the same time. */
+  readonly concurrency: number;
+  /** Time in milliseconds for which handlers can continue when the worker stops, or after their attempts were aborted. */
+  readonly graceMs: number;
+  /** Chooses the ids of new jobs. */
+  readonly ids: JobIds;
+}
+
+/** Time in milliseconds until a worker asks for jobs again after an error. */
+const RETRY_MS = 1000;
+
+/** Minimum time in milliseconds between two queries if the first one brings no news, as at a leader that has not applied its first entry. */
+const NO_NEWS_MS = 20;
+
+/** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
+const ANSWER_MS = 2000;
+
+/** The rules for the options of a call that can have an infinite time limit. */
+const UNLIMITED = { signal: anything, timeoutMs: anything };
+
+const LOST = { status: "lost" } as const;
+
+/** Errors that say that the content of a command is the problem. */
+const UNACCEPTABLE: ReadonlySet<RaftErrorCode> = new Set([
+  "RAFT_INVALID_COMMAND",
+  "RAFT_TOO_LARGE",
+]);
+
+/** The end of an attempt that waits for its result. */
+interface PendingEnd {
+  readonly end: JobEnd;
+  readonly resolve: (result: EndResult) => void;
+}
+
+export class Worker {
+  readonly leases: ClientLeases;
+  readonly settings: WorkerSettings;
+  /** The handlers that are still running although their attempts have ended or are lost. */
+  readonly #abandoned = new Set<Promise<unknown>>();
+  #registration: Registration | undefined;
+
+  constructor(leases: ClientLeases, settings: WorkerSettings) {
+    this.leases = leases;
+    this.settings = settings;
+  }
+
+  /** Number of jobs that the worker can have. */
+  get places(): number {
+    return this.settings.concurrency - this.#abandoned.size;
+  }
+
+  /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client. */
+  run(signal: AbortSignal | undefined): Promise<void> {
+    let hasWarned = false;
+    return this.leases.repeat(signal, async (scope) => {
+      try {
+        await this.leases.attempt(this.#runOnce(scope), scope);
+      } catch (error) {
+        // No member has ever answered. Services start workers in the background, and often before the members.
+        if (!isRaftError(error, "RAFT_TIMEOUT")) throw error;
+        const text = `the worker of the queue ${format(this.settings.queue)} waits for a member`;
+        if (!hasWarned) this.leases.settings.logger?.warn(`${text}: ${error.message}`);
+        hasWarned = true;
+      }
+      return false;
+    });
+  }
+
+  async #runOnce(scope: Scope): Promise<void> {
+    this.#registration = new Registration(this, await this.leases.own(scope));
+    await this.#registration.run(scope.signal);
+  }
+
+  /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
+  async abandon(handler: Promise<unknown>): Promise<void> {
+    this.#abandoned.add(handler);
+    void handler.then(() => {
+      this.#abandoned.delete(handler);
+      void this.#registration?.announce();
+    });
+    await this.#registration?.announce();
+  }
+}
+
+/** A worker with one lease, from its registration until it stops or is lost. */
+class Registration {
+  readonly #worker: Worker;
+  readonly #clock: Clock;
+  readonly #lease: ClientLease;
+  readonly #use: LeaseUse;
+  readonly #id: WorkerId;
+  /** Ends when the client has lost the jobs of this worker. */
+  readonly #lost: Scope;
+  /** Ends when the worker has left, or the client is closed. */
+  readonly #over: Scope;
+  /** The attempts that have started and not ended, each with its handler. */
+  readonly #attempts = new Map<JobAttempt, Promise<unknown> | undefined>();
+  /** The claims whose jobs were cancelled or deleted. */
+  #aborted: ReadonlySet<number> = new Set();
+  /** Whether no further attempts start. */
+  #isStopping = false;
+  /** Aborts when no further attempts start and all have ended. */
+  readonly #idle = new AbortController();
+  /** The concurrency that the members know. */
+  #known = 0;
+  #announced: Promise<void> = Promise.resolve();
+  /** These are sent at the end of the turn. */
+  readonly #ends: PendingEnd[] = [];
+  readonly #reports: ProgressReports;
+
+  constructor(worker: Worker, lease: ClientLease) {
+    this.#worker = worker;
+    this.#clock = worker.leases.settings.clock;
+    this.#lease = lease;
+    this.#use = lease.use();
+    this.#id = { lease: lease.id, request: lease.requests.open() };
+    this.#lost = new Scope(this.#clock);
+    this.#over = new Scope(this.#clock);
+    this.#reports = new ProgressReports(this.#clock, (reports) =>
+      this.#call({ type: "report", ...this.#id, reports }, this.#over.signal),
+    );
+    onAbort(this.#over.signal, () => this.#onOver());
+    onAbort(this.#lost.signal, () => this.#onLost());
+    this.#over.endWith(worker.leases.closing);
+    this.#lost.endWith(this.#use.scope.signal).endWith(this.#over.signal);
+  }
+
+  /** Resolves when the worker has stopped or is lost. Rejects if it cannot be registered. */
+  async run(stopping: AbortSignal): Promise<void> {
+    const limit = new Scope(this.#clock, stopping, this.#lost.signal);
+    /** Whether the members may have the worker, now or later. */
+    let mayExist = true;
+    try {
+      const registered = this.#register(limit.signal);
+      this.#announced = registered.catch((error: unknown) => {
+        mayExist = !isRaftError(error) || error.outcome !== "rejected";
+      });
+      await registered;
+      void this.#receive();
+      await limit.ended();
+      await this.#stop();
+    } catch (error) {
+      // The registration was aborted, but the reason is that the worker was lost.
+      throw this.#lost.hasEnded ? this.#lost.signal.reason : error;
+    } finally {
+      limit.dispose();
+      void this.#leave(mayExist);
+      await pause(this.#clock, ANSWER_MS, this.#lost.signal);
+    }
+  }
+
+  /** Tells the members how many jobs the worker can have. Resolves when they know it or the worker is lost. */
+  announce(): Promise<void> {
+    this.#announced = this.#announced.then(async () => {
+      const places = this.#isStopping ? 0 : this.#worker.places;
+      if (places === this.#known || this.#over.hasEnded) return;
+      await this.#lease.deliver(() => this.#work(places));
+      this.#known = places;
+    });
+    return this.#announced;
+  }
+
+  /**
+   * Sends a command without a time limit. A second command after an unanswered one could not tell whether the first one has succeeded, but
+   * all attempts to send the same command get the same result.
+   */
+  async #call<Command extends KvCommand>(
+    command: Command,
+    signal?: AbortSignal,
+  ): Promise<ResultOf<Command["type"]>> {
+    return (await this.#lease.calls.call(command, { signal, timeoutMs: Infinity }, UNLIMITED))
+      .result;
+  }
+
+  #work(concurrency: number, signal?: AbortSignal): Promise<ResultOf<"work">> {
+    const { queue } = this.#worker.settings;
+    return this.#call({ type: "work", ...this.#id, queue, concurrency }, signal);
+  }
+
+  async #register(signal: AbortSignal): Promise<void> {
+    const { places } = this.#worker;
+    const { status } = await this.#work(places, signal);
+    this.#known = places;
+    if (status === "lost") this.#lease.lose();
+    if (status === "ok") return;
+    const code = status === "overloaded" ? "RAFT_OVERLOADED" : "RAFT_LOST";
+    throw rejection(code, `the members have refused the worker: ${status}`);
+  }
+
+  /** Starts the jobs that the members assign. */
+  async #receive(): Promise<void> {
+    const { signal } = this.#over;
+    const { calls } = this.#lease;
+    // The member has applied the registration, and an answer can be overtaken on its way anyway. So a round of heartbeats proves nothing.
+    const options = { signal, consistency: "local" } as const;
+    let [last, aborts] = [0, 0];
+    while (!signal.aborted && this.#lease.mayHold()) {
+      try {
+        const query = { type: "worker", ...this.#id, after: last, aborts } as const;
+        const askedAt = this.#clock.now();
+        const { answer } = await calls.wait(query, options, calls.timeline);
+        if (answer.jobs === undefined)
+          return this.#lost.end(
+            new RaftError("RAFT_LOST", "the cluster does not know this worker any more"),
+          );
+        if ((answer.aborts ?? 0) > aborts) this.#abortWithdrawn(answer.aborted);
+        aborts = Math.max(aborts, answer.aborts ?? 0);
+        for (const job of answer.jobs) {
+          if (job.claim <= last) continue;
+          last = job.claim;
+          void this.#start(job);
+        }
+        const restMs = askedAt + NO_NEWS_MS - this.#clock.now();
+        if (last === query.after && aborts === query.aborts && restMs > 0)
+          await pause(this.#clock, restMs, signal);
+      } catch {
+        await pause(this.#clock, RETRY_MS, signal);
+      }
+    }
+  }
+
+  #abortWithdrawn(claims: readonly number[] = []): void {
+    this.#aborted = new Set(claims);
+    const reason = new RaftError("RAFT_ABORTED", "the job was cancelled or deleted");
+    for (const attempt of this.#attempts.keys())
+      if (this.#aborted.has(attempt.job.claim))
+        attempt.abort(reason, this.#worker.settings.graceMs);
+  }
+
+  /** Runs a job when the event loop has time for it. Returns the job instead if it must not start any more. */
+  async #start(job: ClaimedJob): Promise<void> {
+    const { claim } = job;
+    await loopOf(this.#clock).admit(undefined);
+    // If the event loop was blocked, the lease can be lost although no signal has aborted yet.
+    if (!this.#lease.isLost() && !this.#isStopping && !this.#aborted.has(claim))
+      return this.#run(job);
+    // Otherwise a worker that stops would get the job again.
+    await this.announce();
+    await this.#finish({ claim, type: "returned" });
+  }
+
+  /** Runs a job once. */
+  async #run(job: ClaimedJob): Promise<void> {
+    const { queue, handler, ids, graceMs } = this.#worker.settings;
+    const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
+      this.#record(job, progress, step),
+    );
+    attempt.onReport = (claim, report) => this.#reports.add(claim, report);
+    this.#attempts.set(attempt, undefined);
+    reportJob({ type: "started", queue, id: job.id, attempt: job.attempt });
+    const tx = new CollectedWrites(ids);
+    const outcome = await attempt.run(() => {
+      const handling = outcomeOf(() => handler(attempt, tx));
+      this.#attempts.set(attempt, handling);
+      return handling;
+    }, graceMs);
+    tx.end();
+    if (outcome === undefined) await this.#abandon(attempt);
+    const end = attempt.endAfter(outcome, tx.operations);
+    const news = attempt.newsAfter(end, await this.#finish(end));
+    // In Node 20, a literal that begins with a spread and then gains fields is 25 times slower.
+    reportJob({ queue, id: job.id, attempt: job.attempt, ...news, ...outcome });
+    this.#attempts.delete(attempt);
+    this.#noteIdle();
+  }
+
+  async #abandon(attempt: JobAttempt): Promise<void> {
+    const handling = this.#attempts.get(attempt);
+    this.#attempts.set(attempt, undefined);
+    if (handling !== undefined) await this.#worker.abandon(handling);
+  }
+
+  async #record({ claim }: ClaimedJob, progress: string, step?: string): Promise<boolean> {
+    const command = { type: "record", ...this.#id, claim, progress, step } as const;
+    const result = await this.#lease.deliver(() => this.#call(command));
+    return result?.status === "ok";
+  }
+
+  /** Ends a job. Resolves with "lost" if that has no effect or the lease has ended. */
+  #finish(end: JobEnd): Promise<EndResult> {
+    return new Promise((resolve) => {
+      if (this.#ends.length === 0) this.#clock.defer(() => void this.#send(this.#ends.splice(0)));
+      this.#ends.push({ end, resolve });
+    });
+  }
+
+  async #send(ends: readonly PendingEnd[]): Promise<void> {
+    if (ends.length === 0) return;
+    this.#reports.flush();
+    const answer = await this.#lease.deliver(async () => {
+      try {
+        const all = ends.map(({ end }) => end);
+        return (await this.#call({ type: "finish", ...this.#id, ends: all })).ends;
+      } catch (error) {
+        // It would be refused again and again.
+        if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
+        throw error;
+      }
+    });
+    if (answer instanceof Error) return this.#sendApart(ends, answer);
+    for (const [at, { resolve }] of ends.entries()) resolve(answer?.[at] ?? LOST);
+  }
+
+  /** Sends ends that were too many or too large for one command. */
+  async #sendApart(ends: readonly PendingEnd[], problem: RaftError): Promise<void> {
+    const half = Math.floor(ends.length / 2);
+    if (half > 0) {
+      await Promise.all([this.#send(ends.slice(0, half)), this.#send(ends.slice(half))]);
+      return;
+    }
+    for (const { end, resolve } of ends) {
+      if (end.type === "done" && end.result !== undefined) {
+        const resultProblem = "the result and the writes to tx are too large together";
+        return this.#send([{ end: { ...end, result: undefined, resultProblem }, resolve }]);
+      }
+      const reason = reasonFrom(problem);
+      const { status } = await this.#finish({ claim: end.claim, type: "failed", reason });
+      resolve(status === "ok" ? { status: "refused", reason } : LOST);
+    }
+  }
+
+  /** Lets the handlers continue for a while, then aborts them. Resolves when all attempts have ended, or after a while. */
+  async #stop(): Promise<void> {
+    if (this.#lost.hasEnded) return pause(this.#clock, ABORTED_MS, this.#idle.signal);
+    this.#startNoMore();
+    await pause(this.#clock, this.#worker.settings.graceMs, this.#idle.signal);
+    const reason = new RaftError("RAFT_STOPPED", "the worker has stopped");
+    for (const attempt of this.#attempts.keys()) attempt.abort(reason);
+    await pause(this.#clock, ABORTED_MS + ANSWER_MS, this.#idle.signal);
+  }
+
+  #startNoMore(): void {
+    this.#isStopping = true;
+    this.#noteIdle();
+    if (!this.#idle.signal.aborted) void this.announce();
+  }
+
+  #noteIdle(): void {
+    if (this.#isStopping && this.#attempts.size === 0) this.#idle.abort();
+  }
+
+  /** Returns the remaining jobs to the queue. Waits for all attempts before, because their results would not count afterwards. */
+  async #leave(mayExist: boolean): Promise<void> {
+    this.#startNoMore();
+    const { signal } = this.#idle;
+    if (!signal.aborted) await new Promise<void>((resolve) => onAbort(signal, resolve));
+    if (mayExist && !this.#over.hasEnded) await this.#sendLeave();
+    this.#lease.requests.close(this.#id.request);
+    this.#over.end(rejection("RAFT_STOPPED", "the worker has stopped"));
+    this.#over.dispose();
+    this.#lost.dispose();
+    this.#use.end();
+  }
+
+  #sendLeave(): Promise<unknown> {
+    return this.#lease.deliver(() => this.#lease.calls.call({ type: "leave", ...this.#id }));
+  }
+
+  #onLost(): void {
+    this.#startNoMore();
+    for (const attempt of this.#attempts.keys()) {
+      attempt.abort(this.#lost.signal.reason as RaftError, this.#worker.settings.graceMs);
+      // The next registration must not use the place of this handler.
+      void this.#abandon(attempt);
+    }
+  }
+
+  #onOver(): void {
+    const { closing } = this.#worker.leases;
+    if (!closing.aborted) return;
+    // The client ends its lease next. Without these calls, results would be lost, and the attempts would count as failed.
+    void this.#send(this.#ends.splice(0));
+    void this.#sendLeave();
+    for (const attempt of this.#attempts.keys()) attempt.abort(closing.reason as RaftError);
+  }
+}

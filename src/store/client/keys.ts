@@ -1,0 +1,216 @@
+/** The options and results of a client's calls for keys, and how the results are read from the answers of the members. */
+
+import { callRules } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { Applied } from "../../raft/interfaces/results.ts";
+import {
+  anything,
+  isObject,
+  must,
+  trueOrFalse,
+  validateOptions,
+} from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { isJobOperation } from "../protocol/job-operations.ts";
+import { keyOperations } from "../protocol/keys.ts";
+import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
+import type {
+  KvEntry,
+  KvOperationResult,
+  TransactionResult,
+  OperationResult,
+  VersionedValue,
+} from "../protocol/results.ts";
+import type { TransactionCommand } from "../protocol/transactions.ts";
+import { fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
+import type { KvValue, StoredValue } from "../protocol/values.ts";
+import { isRefusal, refusalError } from "./calls.ts";
+import type { Refusal } from "./calls.ts";
+import { jobOperation, jobRules, messageRules } from "../protocol/new-jobs.ts";
+import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
+
+/** Options for a single write. */
+export interface WriteOptions extends CallOptions {
+  /**
+   * Whether the result contains the value that the key had before, as `previous`. Default false, because values can be
+   * large. A write that changes nothing always returns the current value.
+   */
+  readonly previous?: boolean | undefined;
+}
+
+/** Options for `put` and `compareAndSet`. Without `ttlMs` and `lease`, the write makes the key permanent. */
+export interface PutOptions extends WriteOptions, Expiry {}
+
+/** Options for `increment`. */
+export interface IncrementOptions extends Omit<WriteOptions, "previous"> {
+  /** Lifetime of the key in milliseconds if this call creates it, from 1 up to 100 years. A key that exists keeps its expiry. */
+  readonly ttlMs?: number | undefined;
+}
+
+/** The result of a write. */
+export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>, "previous"> {
+  /** Log index of the write. Puts of other keys that the client has made at the same time can have the same one. */
+  readonly index: LogIndex;
+  /** `"ok"`, or the reason why the write has changed nothing. */
+  readonly status: Exclude<KvOperationResult["status"], Refusal>;
+}
+
+/** The result of `increment`. */
+export interface KvIncrement extends KvWrite {
+  /** The new number, or `undefined` if `status` is not `"ok"`. */
+  readonly value: number | undefined;
+}
+
+/** Several operations that take effect together or not at all. */
+export interface Transaction {
+  /** Conditions for `then`. All of them see the state before the transaction. Default: none. */
+  readonly when?: readonly Condition<KvValue>[] | undefined;
+  /** Executed in order if all conditions hold. Each operation sees the effects of those before it. */
+  readonly then: readonly (KvOperation<KvValue> | KvJobOperation)[];
+  /** Executed in the same way if a condition does not hold. Default: none. */
+  readonly else?: readonly (KvOperation<KvValue> | KvJobOperation)[] | undefined;
+}
+
+/** The result of `transaction`, if it was called with lists of operations. */
+export type KvTransactionResult = TransactionResult<KvValue> & {
+  /** Log index of the transaction. */
+  readonly index: LogIndex;
+};
+
+/** The result of `range`. */
+export interface KvRange<Value = KvValue> {
+  /** The result reflects all writes up to this log index. */
+  readonly index: LogIndex;
+  /** The keys and their values, in the requested order. */
+  readonly entries: readonly KvEntry<Value>[];
+  /**
+   * Whether the range contains more keys than the result: because of `limit`, or because the result would exceed about
+   * 256 KiB. To continue, call `range` again with the last key followed by `"\0"` as `start`, or in reverse order with
+   * the last key as `end`.
+   */
+  readonly more: boolean;
+}
+
+export const writeRules: Rules<keyof WriteOptions> = { ...callRules, previous: trueOrFalse };
+/** `encodeCommand` has checked the expiry. */
+export const putRules: Rules<keyof PutOptions> = {
+  ...writeRules,
+  ttlMs: anything,
+  lease: anything,
+};
+
+export const incrementRules: Rules<keyof IncrementOptions> = { ...callRules, ttlMs: anything };
+
+export function changeFrom(options: PutOptions | undefined): Change & Expiry {
+  return { previous: options?.previous, ttlMs: options?.ttlMs, lease: options?.lease };
+}
+
+/** Converts the result of an operation. Throws if the members have refused it. */
+export function writeFrom(
+  { index, result }: Applied<KvOperationResult>,
+  operation: KvOperation<unknown>,
+): KvWrite {
+  const { status, previous } = result;
+  if (isRefusal(status)) throw refusalError(status, operation);
+  return { index, status, previous: previous && decoded(previous) };
+}
+
+/** Converts the result of a transaction. */
+export function transactionFrom({
+  index,
+  result,
+}: Applied<TransactionResult>): KvTransactionResult {
+  if (result.status === "aborted") return { index, ...result, cause: resultFrom(result.cause) };
+  const results = result.results.map(resultFrom);
+  if (result.status === "committed") return { index, ...result, results };
+  return { index, ...result, results, current: result.current && decoded(result.current) };
+}
+
+function resultFrom(result: OperationResult): OperationResult<KvValue> {
+  const { status, previous } = result;
+  return previous === undefined ? { status, previous } : { status, previous: decoded(previous) };
+}
+
+/** Converts the value of an entry, a change or a result to the data of the application. */
+export function decoded<Item extends VersionedValue>(
+  item: Item,
+): Omit<Item, "value"> & { readonly value: KvValue } {
+  return { ...item, value: fromStored(item.value) };
+}
+
+/** Converts data for a command that is encoded at once. Throws `RAFT_INVALID_COMMAND`. */
+export function stored(data: unknown): StoredValue {
+  // `encodeCommand` checks and copies these.
+  if (isTextOrBytes(data) || typeof data === "number") return data;
+  return orInvalid(() => toStored(data));
+}
+
+/** Converts the values in an operation. `encodeCommand` refuses all that is malformed. */
+export function storedOperation(operation: KvOperation<unknown>): KvOperation {
+  if (!isObject(operation)) return operation as never;
+  if (operation.type === "put") return { ...operation, value: stored(operation.value) };
+  if (operation.type !== "compare-and-set") return operation;
+  const value = operation.value === undefined ? undefined : stored(operation.value);
+  return { ...operation, expected: storedExpectation(operation.expected), value };
+}
+
+function storedExpectation(expected: Expectation<unknown>): Expectation {
+  if (!isObject(expected) || expected.type !== "value") return expected;
+  return { type: "value", value: stored(expected.value) };
+}
+
+export function numberIn(previous: VersionedValue<KvValue> | undefined): number {
+  return typeof previous?.value === "number" ? previous.value : 0;
+}
+
+const list = must("an array", Array.isArray);
+const transactionRules: Rules<keyof Transaction> = { when: list, then: list, else: list };
+
+/**
+ * Adds the defaults to a transaction, and converts its operations. `ids` has the ids of new jobs. Throws `RAFT_INVALID_COMMAND`
+ * or `RAFT_TOO_LARGE`.
+ */
+export function transactionCommand(transaction: Transaction, ids: JobIds): TransactionCommand {
+  const problems = validateOptions("transaction", transaction, transactionRules, ["then"]);
+  if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
+  const { when = [], then, else: otherwise = [] } = transaction;
+  const [problem] = [...then, ...otherwise].flatMap(problemsOfOptions);
+  if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
+  const converted = (operations: Transaction["then"]): TransactionCommand["then"] =>
+    operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : storedOperation(each)));
+  const conditions = when.map((each) =>
+    isObject(each)
+      ? { key: each.key, expected: storedExpectation(each.expected) }
+      : (each as never),
+  );
+  return {
+    type: "transaction",
+    when: conditions,
+    then: converted(then),
+    else: converted(otherwise),
+  };
+}
+
+/** The options of each type of operation. `encodeCommand` checks their values. */
+const operationRules = new Map<unknown, Rules>([
+  ...Object.entries(keyOperations).map(([type, { fields }]): [string, Rules] => [
+    type,
+    Object.fromEntries(["type", ...Object.keys(fields)].map((name) => [name, anything])),
+  ]),
+  ["enqueue", { type: anything, queue: anything, data: anything, ...jobRules }],
+  ["publish", { type: anything, topic: anything, data: anything, ...messageRules }],
+]);
+
+/** Finds unknown options, which `encodeCommand` would leave out without an error. */
+function problemsOfOptions(operation: unknown): readonly string[] {
+  const type = isObject(operation) ? operation["type"] : undefined;
+  const rules = operationRules.get(type);
+  return rules === undefined ? [] : validateOptions(String(type), operation, rules);
+}
+
+function isForJobs(operation: KvOperation<KvValue> | KvJobOperation): operation is KvJobOperation {
+  // `encodeCommand` refuses items that are not objects.
+  return isObject(operation) && isJobOperation(operation);
+}

@@ -1,0 +1,544 @@
+/** The leases of a client, and the keys that belong to them. */
+
+import { hostname } from "node:os";
+import { callRules } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
+import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import { checkOptions } from "../../raft/util/check-options.ts";
+import { leaseTtlRule } from "../protocol/leases.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import type { RaftErrorCode } from "../../raft/errors.ts";
+import { callScope } from "./calls.ts";
+import type { StoreCalls } from "./calls.ts";
+import { loopOf } from "./event-loop.ts";
+import { writeFrom } from "./keys.ts";
+import { pause, Scope } from "../../raft/util/scope.ts";
+
+/** A lease that the client renews until it is released. */
+export interface KvLease extends AsyncDisposable {
+  /** Log index of the grant. It identifies the lease. */
+  readonly id: LogIndex;
+  /**
+   * Aborts if the lease is lost, because it could not be renewed for 90 % of its TTL or the client was closed. The reason is a
+   * `RaftError` with the code `RAFT_LOST`.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Ends the lease and deletes its keys. Resolves when this has happened, or at once if the lease is lost. Can be called more than
+   * once, and never rejects.
+   */
+  release(): Promise<void>;
+}
+
+/** The settings of a client for leases and everything that belongs to them. */
+export interface LeaseSettings {
+  readonly clock: Clock;
+  /** Default time limit of a call in milliseconds. */
+  readonly timeoutMs: number;
+  /** TTL of the client's own lease in milliseconds. */
+  readonly leaseTtlMs: number;
+  /** Gets the problems of work in the background. */
+  readonly logger?: Logger | undefined;
+}
+
+/** Options for `grantLease`. */
+export interface GrantLeaseOptions extends CallOptions {
+  /**
+   * Time in milliseconds after which the lease ends if the process dies, from 2,000 up to 24 hours. The client renews the lease
+   * whenever a third of this time has passed. Default 15,000.
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+/** Default TTL of a lease in milliseconds. */
+export const DEFAULT_TTL_MS = 15_000;
+
+/** Errors after which a call that waits for the cluster tries again. */
+const TEMPORARY: ReadonlySet<RaftErrorCode> = new Set([
+  "RAFT_LOST",
+  "RAFT_OVERLOADED",
+  "RAFT_SESSION_EXPIRED",
+  "RAFT_TIMEOUT",
+]);
+
+/** Maximum time in milliseconds that `close` waits for the members. */
+const CLOSE_MS = 2000;
+
+/** All leases of a client: the one to which its locks, elections and registrations belong, and those that the caller has requested. */
+export class ClientLeases {
+  readonly settings: LeaseSettings;
+  readonly calls: StoreCalls;
+  readonly #closing: Scope;
+  readonly #granted = new Set<ClientLease>();
+  /** The lease of the client itself. */
+  #own: ClientLease | undefined;
+  #opening: Promise<ClientLease> | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(calls: StoreCalls, settings: LeaseSettings) {
+    this.calls = calls;
+    this.settings = settings;
+    this.#closing = new Scope(settings.clock);
+  }
+
+  /** Aborts when the client is closed, with the error for all calls that have not finished. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Returns the scope of a call, which also ends when the client is closed. `problem` begins the error message if the time is over. */
+  scopeOf(options: CallOptions, problem: string = ""): Scope {
+    const cause = (): string =>
+      this.#opening === undefined ? "" : ": the cluster has not answered";
+    const text = (timeoutMs: number): string => `${problem} within ${timeoutMs} ms${cause()}`;
+    return callScope(this.settings.clock, options, text).endWith(this.#closing);
+  }
+
+  /**
+   * Repeats work that ends when the lease is lost, with a pause in between: until it returns true or rejects, `signal` aborts, or the
+   * client is closed.
+   */
+  async repeat(
+    signal: AbortSignal | undefined,
+    work: (scope: Scope) => Promise<boolean>,
+  ): Promise<void> {
+    const scope = this.scopeOf({ signal });
+    try {
+      while (!scope.hasEnded && !(await work(scope))) await scope.sleep(RETRY_MS);
+    } finally {
+      scope.dispose();
+    }
+  }
+
+  /**
+   * Resolves with `undefined` instead of rejecting if the scope has ended, or if a later attempt can succeed. If no member has ever
+   * answered, the addresses may be wrong, so this rejects.
+   */
+  async attempt<Value>(call: Promise<Value>, scope: Scope): Promise<Value | undefined> {
+    try {
+      return await call;
+    } catch (error) {
+      const isTemporary = isRaftError(error) && TEMPORARY.has(error.code);
+      if (scope.hasEnded || (isTemporary && this.calls.hasAnswered)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. */
+  async own(scope: Scope): Promise<ClientLease> {
+    for (;;) {
+      if (this.#own?.isReusable() === true) return this.#own;
+      this.#opening ??= this.#open();
+      try {
+        return await scope.race(this.#opening);
+      } catch (error) {
+        // An earlier call may have started the request. Then this call can still have time.
+        const hasTime = scope.timeoutMs !== undefined && !scope.hasEnded;
+        if (!hasTime || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
+      }
+    }
+  }
+
+  /** Creates a lease for the caller. */
+  async grant(options: GrantLeaseOptions): Promise<KvLease> {
+    checkOptions(options, { ...callRules, ttlMs: leaseTtlRule });
+    const lease = await this.#grant(options.ttlMs ?? DEFAULT_TTL_MS, options);
+    return new LeaseHandle(lease, () => this.#release(lease));
+  }
+
+  /** Aborts the signals of all leases and locks, then ends the leases. Can be called more than once, and never rejects. */
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    this.#closing.end(rejection("RAFT_STOPPED", "the client was closed"));
+    const leases = [...this.#granted].filter((lease) => lease.mayHold());
+    for (const lease of leases) lease.lose("the client was closed");
+    await Promise.allSettled(
+      leases.map(({ id }) =>
+        this.calls.call({ type: "end-lease", lease: id }, { timeoutMs: CLOSE_MS }),
+      ),
+    );
+  }
+
+  async #open(): Promise<ClientLease> {
+    try {
+      this.#own = await this.#grant(this.settings.leaseTtlMs, {});
+      return this.#own;
+    } finally {
+      this.#opening = undefined;
+    }
+  }
+
+  async #grant(ttlMs: number, options: CallOptions): Promise<ClientLease> {
+    const { clock } = this.settings;
+    const { signal, timeoutMs = this.settings.timeoutMs } = options;
+    const holder = { ttlMs, host: hostname(), process: process.pid };
+    const deadline = clock.now() + timeoutMs;
+    for (let sentAt = clock.now(); sentAt < deadline; sentAt = clock.now()) {
+      this.closing.throwIfAborted();
+      const wallTime = Math.max(0, Math.floor(clock.wallTime()));
+      const command = { type: "grant-lease", ...holder, wallTime } as const;
+      const { index: id } = await this.calls.call(command, {
+        signal,
+        timeoutMs: deadline - sentAt,
+      });
+      const lease = new ClientLease(this, id, ttlMs, sentAt);
+      // If the answer is late, the lease may have ended.
+      if (lease.isLost() || this.closing.aborted) continue;
+      for (const each of this.#granted) if (each.isLost()) this.#granted.delete(each);
+      this.#granted.add(lease);
+      return lease;
+    }
+    throw rejection("RAFT_TIMEOUT", `no lease within ${timeoutMs} ms`);
+  }
+
+  async #release(lease: ClientLease): Promise<void> {
+    await lease.insist(() => this.calls.call({ type: "end-lease", lease: lease.id }));
+    this.#granted.delete(lease);
+  }
+}
+
+class LeaseHandle implements KvLease {
+  readonly id: LogIndex;
+  readonly signal: AbortSignal;
+  readonly #use: LeaseUse;
+  readonly #end: () => Promise<void>;
+  #released: Promise<void> | undefined;
+
+  constructor(lease: ClientLease, end: () => Promise<void>) {
+    this.#use = lease.use();
+    this.#end = end;
+    this.id = lease.id;
+    this.signal = this.#use.scope.signal;
+  }
+
+  release(): Promise<void> {
+    if (this.#released === undefined) {
+      this.#use.end();
+      this.#released = this.#end();
+    }
+    return this.#released;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+}
+
+/** Parts of the TTL, counted from the moment at which the last successful renewal was sent. */
+const RENEWED_AFTER: number = 1 / 3;
+/** The rest is for clocks of different speeds, and for the holder to stop. */
+const LOST_AFTER = 0.9;
+
+/**
+ * After this part of the TTL, a renewal could come too late if the process blocks. An unused lease, which is not renewed, gets no new use
+ * then.
+ */
+const REUSED_UNTIL = 0.5;
+
+/** Part of the TTL between a failed renewal and the next one. */
+const RETRIED_AFTER = 0.05;
+
+/** Time in milliseconds between a failed call for something that belongs to the lease and the next one. */
+const RETRY_MS = 1000;
+
+const ENDED =
+  "the cluster has ended the lease of this client, because it was not renewed in time or an operator has taken a lock away";
+
+/** The use of a lease. */
+export interface LeaseUse {
+  /** Ends if the lease is lost while it is used. The reason is a `RAFT_LOST` error. */
+  readonly scope: Scope;
+  /** Must be called once. */
+  end(): void;
+}
+
+/**
+ * The client's side of a lease: it is renewed while it is in use, and counts as lost if that fails for too long. The members may still have
+ * it then, because their time stands still without a leader. So the client ends it when its last use has ended.
+ */
+export class ClientLease {
+  readonly id: LogIndex;
+  readonly requests: RequestNumbers = new RequestNumbers();
+  readonly calls: StoreCalls;
+  readonly #clock: Clock;
+  readonly #closing: AbortSignal;
+  readonly #ttlMs: number;
+  /**
+   * The timeline in which the lease was granted. In another one, the same id can belong to another client, or the lease can lack locks,
+   * because the cluster was restored from a backup.
+   */
+  readonly #timeline: string;
+  readonly #ending: Scope;
+  /** When the last successful renewal was sent, in milliseconds of the clock. */
+  #renewedAt: number;
+  /** When the next renewal is due. */
+  #renewAt: number;
+  #isRenewing = false;
+  /** Whether the client has given up the lease while it was in use, and does not know yet that it has ended. */
+  #isGivenUp = false;
+  /** Number of uses. Without any, there are neither renewals nor timers. */
+  #uses = 0;
+  #timers: readonly Timer[] = [];
+
+  /** `grantedAt`: when the request for the lease was sent, in milliseconds of the clock. */
+  constructor(
+    { calls, settings, closing }: ClientLeases,
+    id: LogIndex,
+    ttlMs: number,
+    grantedAt: number,
+  ) {
+    this.calls = calls;
+    this.#clock = settings.clock;
+    this.#closing = closing;
+    this.#ending = new Scope(settings.clock);
+    this.id = id;
+    this.#ttlMs = ttlMs;
+    this.#timeline = calls.timeline;
+    this.#renewedAt = grantedAt;
+    this.#renewAt = grantedAt + RENEWED_AFTER * ttlMs;
+  }
+
+  /** Returns whether the lease is lost. It looks at the clock, because a blocked event loop delays timers and signals. */
+  isLost(): boolean {
+    if (this.#ending.hasEnded) return true;
+    if (this.#isReplaced)
+      this.lose("the cluster that this client has used was replaced or rolled back");
+    else if (this.#clock.now() < this.#renewedAt + LOST_AFTER * this.#ttlMs) return false;
+    else this.lose("this process was blocked, or did not reach the cluster for too long", true);
+    return true;
+  }
+
+  /** Returns whether something may belong to the lease on the members, even if the client has given it up. */
+  mayHold(): boolean {
+    return !this.isLost() || (this.#isGivenUp && !this.#isReplaced);
+  }
+
+  /** Returns whether the lease must be renewed before the process blocks. */
+  isBehind(now: number): boolean {
+    return now >= this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
+  }
+
+  /** Returns whether something new can belong to the lease: it is not lost, and there is enough time to renew it. */
+  isReusable(): boolean {
+    const isFresh = this.#clock.now() < this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
+    return !this.isLost() && (this.#uses > 0 || isFresh);
+  }
+
+  get #isReplaced(): boolean {
+    return this.calls.timeline !== this.#timeline;
+  }
+
+  /** Tells all users that the lease is lost. Does nothing if it was lost before. By default, the cluster has ended it. */
+  lose(reason: string = ENDED, isGivenUp: boolean = false): void {
+    this.#isGivenUp = isGivenUp && this.#uses > 0;
+    this.#rest();
+    this.#ending.end(new RaftError("RAFT_LOST", reason));
+  }
+
+  /** Keeps the lease until the use ends. */
+  use(): LeaseUse {
+    // This ends a lease whose time is over.
+    this.isLost();
+    const scope = new Scope(this.#clock, this.#ending);
+    this.#uses += 1;
+    if (this.#uses === 1) this.#schedule();
+    return {
+      scope,
+      end: () => {
+        scope.dispose();
+        this.#uses -= 1;
+        if (this.#uses > 0) return;
+        this.#rest();
+        if (this.#isGivenUp) void this.#end();
+      },
+    };
+  }
+
+  /**
+   * Repeats a call until it succeeds, and returns its value. Returns `undefined` if the lease is lost. Never rejects. If the lease is lost
+   * already, makes the call only once and does not wait for it: the members may still have the lease. The scope of the call ends when
+   * the lease is lost. Makes no call if the timeline has changed, and no further one if `isWanted` returns false
+   * after a failure.
+   */
+  async insist<Value>(
+    call: (scope: Scope) => Promise<Value>,
+    isWanted: () => boolean = () => true,
+  ): Promise<Value | undefined> {
+    if (this.#isReplaced) return undefined;
+    const use = this.use();
+    try {
+      for (;;) {
+        try {
+          return await use.scope.race(call(use.scope));
+        } catch {
+          if (this.isLost() || !isWanted()) return undefined;
+          await use.scope.sleep(RETRY_MS);
+        }
+      }
+    } finally {
+      use.end();
+    }
+  }
+
+  /**
+   * Like `insist`, but continues after the client has given up the lease, for calls that return work to the cluster. Returns `undefined` if
+   * the lease has ended or the client was closed.
+   */
+  async deliver<Value>(call: () => Promise<Value>): Promise<Value | undefined> {
+    const use = this.use();
+    try {
+      while (this.mayHold()) {
+        try {
+          return await call();
+        } catch {
+          if (this.#closing.aborted) break;
+          await pause(this.#clock, RETRY_MS, this.#closing);
+        }
+      }
+      return undefined;
+    } finally {
+      use.end();
+    }
+  }
+
+  /** Ends a lease that was given up. Until then, its locks and keys would remain for up to a TTL after the cluster is back. */
+  async #end(): Promise<void> {
+    // This use never ends, so there is no second call.
+    this.#uses += 1;
+    await this.deliver(() => this.calls.call({ type: "end-lease", lease: this.id }));
+    this.#isGivenUp = false;
+  }
+
+  #rest(): void {
+    this.#setTimers([]);
+    loopOf(this.#clock).leases.delete(this);
+  }
+
+  #schedule(): void {
+    if (this.#uses === 0 || this.isLost()) return;
+    loopOf(this.#clock).leases.add(this);
+    const now = this.#clock.now();
+    // Whole milliseconds, because the time could otherwise be too short by a rounding error.
+    const remainingMs = Math.ceil(this.#renewedAt + LOST_AFTER * this.#ttlMs - now);
+    const lost = this.#clock.setTimer(remainingMs, () =>
+      // After a pause of this process, timers run before the client reads what has arrived meanwhile. So the check comes later.
+      this.#clock.defer(() => this.#schedule()),
+    );
+    const due = this.#isRenewing
+      ? []
+      : [this.#clock.setTimer(this.#renewAt - now, () => void this.#renew())];
+    this.#setTimers([lost, ...due]);
+  }
+
+  #setTimers(timers: readonly Timer[]): void {
+    for (const timer of this.#timers) timer.cancel();
+    this.#timers = timers;
+  }
+
+  async #renew(): Promise<void> {
+    if (this.isLost()) return;
+    this.#isRenewing = true;
+    const sentAt = this.#clock.now();
+    const { signal } = this.#ending;
+    try {
+      const command = {
+        type: "renew-lease",
+        lease: this.id,
+        lowestRequest: this.requests.lowest,
+      } as const;
+      const { result } = await this.calls.call(command, { signal });
+      if (result.status === "lost") this.lose();
+      this.#renewedAt = sentAt;
+      this.#renewAt = sentAt + RENEWED_AFTER * this.#ttlMs;
+    } catch {
+      this.#renewAt = this.#clock.now() + RETRIED_AFTER * this.#ttlMs;
+    }
+    this.#isRenewing = false;
+    this.#schedule();
+  }
+}
+
+/** The numbers of the requests that a client makes with a lease. */
+class RequestNumbers {
+  #next = 1;
+  /** In ascending order. */
+  readonly #open = new Set<number>();
+
+  /** The lowest number for which an `acquire` may still arrive at the members. */
+  get lowest(): number {
+    const [lowest = this.#next] = this.#open;
+    return lowest;
+  }
+
+  open(): number {
+    const number = this.#next;
+    this.#next += 1;
+    this.#open.add(number);
+    return number;
+  }
+
+  close(number: number): void {
+    this.#open.delete(number);
+  }
+}
+
+/** A key with information about this client, for example that it leads. The key is deleted when the lease of the client ends, or before. */
+export class LeasedKey {
+  readonly #lease: ClientLease;
+  readonly #key: string;
+  /** Log index of the last write. */
+  #index: LogIndex | undefined;
+
+  constructor(lease: ClientLease, key: string) {
+    this.#lease = lease;
+    this.#key = key;
+  }
+
+  /**
+   * Sets the value. Resolves when this has succeeded or the lease is lost. Never rejects. Gives up when `ending` has aborted, unless the
+   * key may exist: only its log index allows to delete it.
+   */
+  set(value: StoredValue, ending: AbortSignal): Promise<void> {
+    let mayExist = false;
+    const put = async ({ signal }: Scope): Promise<void> => {
+      try {
+        const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
+        this.#index = writeFrom(await this.#lease.calls.call(command, { signal }), command).index;
+      } catch (error) {
+        mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
+        throw error;
+      }
+    };
+    return this.#lease.insist(put, () => mayExist || !ending.aborted);
+  }
+
+  /** Returns whether the key was deleted, as far as the members answer. Never rejects. */
+  async isMissing(signal: AbortSignal): Promise<boolean> {
+    try {
+      const { modifiedIndex } = await this.#lease.calls.get(this.#key, () => undefined, { signal });
+      return modifiedIndex === undefined;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Deletes the key, unless another client has overwritten it. Like `set`, it never rejects. */
+  async delete(): Promise<void> {
+    const index = this.#index;
+    if (index === undefined) return;
+    await this.#lease.insist(() =>
+      this.#lease.calls.call({
+        type: "compare-and-set",
+        key: this.#key,
+        expected: { type: "index", index },
+      }),
+    );
+  }
+}

@@ -1,0 +1,77 @@
+/** Calls the commands and queries of a machine. */
+
+import { readRules } from "../../raft/client/calls.ts";
+import type { ReadOptions } from "../../raft/client/options.ts";
+import { rejection } from "../../raft/errors.ts";
+import { checkOptions, throwIfInvalid } from "../../raft/util/check-options.ts";
+import type { CallOutcome } from "../protocol/machine-calls.ts";
+import { machineRule } from "../protocol/machines.ts";
+import type { Machine, MachineClient } from "../protocol/machines.ts";
+import { fromStored, orInvalid, toStored } from "../protocol/values.ts";
+import type { JobIds } from "../protocol/new-jobs.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import type { StoreCalls } from "./calls.ts";
+
+interface Call {
+  readonly type: "call";
+  readonly machine: string;
+  readonly name: string;
+  readonly arguments: readonly (StoredValue | undefined)[];
+}
+
+/** See `KvClient.use`. */
+export function machineClient<Definition extends Machine>(
+  store: StoreCalls,
+  ids: JobIds,
+  machine: Definition,
+  options: ReadOptions,
+): MachineClient<Definition> {
+  throwIfInvalid(machineRule("the machine", machine));
+  checkOptions(options, readRules);
+  const { signal, timeoutMs } = options;
+  const command = async (call: Call): Promise<CallOutcome> => {
+    const { result } = await store.call({ ...call, id: ids.next() }, { signal, timeoutMs });
+    if (result.status === "ended") return result.outcome;
+    if (result.status === "again") throw rejection("RAFT_INTERNAL", "the command has not run");
+    const code = result.isFull ? "RAFT_OVERLOADED" : "RAFT_INVALID_COMMAND";
+    throw rejection(code, `${call.machine}.${call.name}: ${result.reason}`);
+  };
+  const query = async (call: Call): Promise<CallOutcome> =>
+    (await store.ask(call, options)).answer.outcome;
+  return Object.freeze(
+    Object.fromEntries([
+      ...Object.keys(machine.commands).map((name) => [name, methodOf(machine, name, command)]),
+      ...Object.keys(machine.queries).map((name) => [name, methodOf(machine, name, query)]),
+    ]),
+  ) as MachineClient<Definition>;
+}
+
+function methodOf(
+  { name: machine }: Machine,
+  name: string,
+  send: (call: Call) => Promise<CallOutcome>,
+): (...given: unknown[]) => Promise<unknown> {
+  return async function method(...given) {
+    // Later, the stack would only have those callers that await this call.
+    const caller: { stack?: string } = {};
+    Error.captureStackTrace(caller, method);
+    const stored = given.map((each, at) =>
+      each === undefined
+        ? undefined
+        : orInvalid(() => toStored(each), `argument ${at + 1} of ${machine}.${name}: `),
+    );
+    const outcome = await send({ type: "call", machine, name, arguments: stored });
+    if (outcome.type === "thrown") throw errorFrom(outcome, caller.stack ?? "");
+    return outcome.value === undefined ? undefined : fromStored(outcome.value);
+  };
+}
+
+function errorFrom(thrown: CallOutcome & { readonly type: "thrown" }, stack: string): Error {
+  const { name, message } = thrown;
+  const error = Object.defineProperty(new Error(message), "name", { value: name, writable: true });
+  error.stack = `${name}: ${message}${stack.replace(/^.*/, "")}`;
+  const fields = thrown.fields === undefined ? {} : (fromStored(thrown.fields) as object);
+  const all = { code: "RAFT_COMMAND_FAILED", ...fields, outcome: "rejected" };
+  // An assignment would give a field `__proto__` a special meaning.
+  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(all));
+}

@@ -1,0 +1,165 @@
+/** Tables: typed views of the keys with a prefix. */
+
+import type { Calls } from "../../raft/client/calls.ts";
+import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import { format, isObject, must, oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { rangeQuery } from "../protocol/keys.ts";
+import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
+import { keyIn, prefixOfTable } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/machines.ts";
+import { isKey } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { loadCache } from "./cache.ts";
+import type { KvCache } from "./cache.ts";
+import type { KvRead } from "./calls.ts";
+import type { KvRange, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import { watch } from "./watch.ts";
+import type { KvEvent } from "./watch.ts";
+
+/** Options for `KvTable.watch`. Without `key` and `prefix`, it watches the whole table. */
+export interface TableWatchOptions {
+  /** The only key to watch. Not together with `prefix`. */
+  readonly key?: string | undefined;
+  /** The beginning of all keys to watch. */
+  readonly prefix?: string | undefined;
+  /** See `WatchOptions`. */
+  readonly after?: LogIndex | undefined;
+  /** Ends the watch, without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The writes of a transaction to a table. They work like those of `TransactionWrites`. */
+export interface TableWrites<Value> {
+  /** Sets the value of a key of the table. Without `ttlMs` and `lease`, the key becomes permanent. */
+  put(key: string, value: Value, expiry?: Expiry): void;
+  /** Deletes a key of the table, if it exists. */
+  delete(key: string): void;
+}
+
+/** A table as the function of a transaction sees it. */
+export interface TableInTransaction<Value> extends TableWrites<Value> {
+  /** Returns the value of a key, like `TransactionClient.get`. */
+  get(key: string): Promise<Value | undefined>;
+}
+
+/** The calls of a `KvClient` for keys. */
+interface KeyCalls {
+  get(key: string, options?: ReadOptions): Promise<KvRead<unknown>>;
+  range(range: RangeOptions, options?: ReadOptions): Promise<KvRange<unknown>>;
+  put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
+  delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
+  compareAndSet(
+    key: string,
+    expected: Expectation<KvValue>,
+    value: KvValue | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite<unknown>>;
+}
+
+const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
+
+/**
+ * The keys of the store that begin with `NAME/`, whose values have one type. All keys in arguments and results are without this prefix, and
+ * otherwise the methods work like those of `KvClient`. Only the compiler checks the type: other programs can write other values.
+ */
+export class KvTable<Value> {
+  readonly name: string;
+  readonly #prefix: string;
+  readonly #keys: KeyCalls;
+  readonly #calls: Calls;
+  readonly #logger: Logger | undefined;
+
+  /**
+   * Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`.
+   *
+   * @hidden
+   */
+  constructor(keys: KeyCalls, calls: Calls, logger: Logger | undefined, name: string) {
+    throwIfInvalid(nameRule("the name of a table", name));
+    this.name = name;
+    this.#prefix = `${name}/`;
+    this.#keys = keys;
+    this.#calls = calls;
+    this.#logger = logger;
+  }
+
+  /** Returns the value of a key, like `KvClient.get`. */
+  async get(key: string, options?: ReadOptions): Promise<KvRead<Value>> {
+    return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
+  }
+
+  /** Returns keys of the table with their values, like `KvClient.range`. */
+  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
+    const { name } = this;
+    const { start = "", end, limit, reverse } = rangeQuery(range);
+    // "0" is the character after "/".
+    const bounds = {
+      start: `${name}/${start}`,
+      end: end === undefined ? `${name}0` : `${name}/${end}`,
+    };
+    const found = await this.#keys.range({ ...bounds, limit, reverse }, options);
+    const entries = found.entries.map((each) => ({
+      ...each,
+      key: each.key.slice(name.length + 1),
+    }));
+    return { ...found, entries } as KvRange<Value>;
+  }
+
+  /** Sets the value of a key, like `KvClient.put`. */
+  async put(key: string, value: Value, options?: PutOptions): Promise<KvWrite<Value>> {
+    return (await this.#keys.put(
+      keyIn(this.#prefix, key),
+      value as KvValue,
+      options,
+    )) as KvWrite<Value>;
+  }
+
+  /** Deletes a key, like `KvClient.delete`. */
+  async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
+    return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as KvWrite<Value>;
+  }
+
+  /** Sets or deletes a key if its state matches `expected`, like `KvClient.compareAndSet`. */
+  async compareAndSet(
+    key: string,
+    expected: Expectation<Value>,
+    value: Value | undefined,
+    options?: PutOptions,
+  ): Promise<KvWrite<Value>> {
+    const [before, after] = [expected as Expectation<KvValue>, value as KvValue | undefined];
+    return (await this.#keys.compareAndSet(
+      keyIn(this.#prefix, key),
+      before,
+      after,
+      options,
+    )) as KvWrite<Value>;
+  }
+
+  /** Delivers the state of keys of the table, and then every change, like `KvClient.watch`. */
+  watch(options: TableWatchOptions = {}): AsyncIterableIterator<KvEvent<Value>> {
+    const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
+    return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<KvEvent<Value>>;
+  }
+
+  /** Resolves with a `Map` that follows the table, like `KvClient.cache`. Without `prefix`, it has the whole table. */
+  cache(
+    options: CallOptions & { readonly prefix?: string | undefined } = {},
+  ): Promise<KvCache<Value>> {
+    const all = { ...options, prefix: options.prefix ?? "" };
+    return loadCache(this.#calls, this.#logger, all, this.#prefix);
+  }
+}
+
+/** Returns the name of the view for a table of a machine. Throws `RAFT_INVALID_OPTION`. */
+export function nameIn(machine: Machine | string, table: string): string {
+  if (typeof machine === "string" || !isObject(machine?.tables))
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `expected a result of defineMachine, not ${format(machine)}`,
+    );
+  throwIfInvalid(oneOf(...Object.keys(machine.tables))("the name of the table", table));
+  return prefixOfTable(machine, table).slice(0, -1);
+}

@@ -1,0 +1,425 @@
+/**
+ * Transactions as functions. A function takes no locks: its writes are sent as one transaction, on the condition that all values that it
+ * has read are still current. If one is not, nothing is written and the function runs again.
+ */
+
+import { callRules } from "../../raft/client/calls.ts";
+import type { CallOptions, ClientSettings } from "../../raft/client/options.ts";
+import { retryDelay } from "../../raft/client/operation.ts";
+import { detached } from "../../raft/codec/msgpack.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
+import { anything, checkOptions, format } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
+import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
+import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
+import { keyIn } from "../protocol/machines.ts";
+import { changeBy } from "../protocol/new-value.ts";
+import type { OperationResult } from "../protocol/results.ts";
+import { checkSize } from "../protocol/transactions.ts";
+import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
+import { fromStored } from "../protocol/values.ts";
+import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
+import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
+import { loopOf } from "./event-loop.ts";
+import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
+import type {
+  Named,
+  JobIds,
+  JobOptions,
+  MessageOptions,
+  QueueDefinition,
+} from "../protocol/new-jobs.ts";
+import { stored } from "./keys.ts";
+import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
+import type { Place, Seen, Turns } from "./turns.ts";
+import { pause } from "../../raft/util/scope.ts";
+
+/**
+ * Writes that take effect together when the function has returned, or not at all. All methods throw `RAFT_INVALID_COMMAND` if an argument is
+ * invalid.
+ */
+export interface TransactionWrites {
+  /** Sets the value of a key. Without `ttlMs` and `lease`, the key becomes permanent. */
+  put<Value extends Plain<Value>>(key: string, value: Value, expiry?: Expiry): void;
+  /** Deletes a key, if it exists. */
+  delete(key: string): void;
+  /** Appends to a string or to bytes, or creates the key. The writes fail if the value has another type or becomes too long. */
+  append(key: string, value: string | Uint8Array): void;
+  /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. `ttlMs` applies only if this creates the key. */
+  increment(key: string, by?: number, expiry?: Pick<Expiry, "ttlMs">): void;
+  /** Adds a job to a queue, like `KvQueue.enqueue`. Returns its id. */
+  enqueue<Data extends Plain<Data>>(
+    queue: QueueDefinition<Data> | string,
+    data: Data,
+    options?: JobOptions,
+  ): string;
+  /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. Returns the id of the jobs. */
+  publish<Data extends Plain<Data>>(
+    topic: Topic<Data> | string,
+    data: Data,
+    options?: MessageOptions,
+  ): string;
+  /** Returns the writes to a table. */
+  table<Value>(table: KvTable<Value>): TableWrites<Value>;
+}
+
+/** A `KvTopic`. */
+interface Topic<Data> {
+  readonly name: string;
+  readonly publish: (data: Data) => unknown;
+}
+
+const expiryRules: Rules<keyof Expiry> = { ttlMs: anything, lease: anything };
+
+/** Collects the writes of a function. They are sent together when the function has ended. */
+export class CollectedWrites implements TransactionWrites {
+  readonly operations: TransactionOperation[] = [];
+  readonly #ids: JobIds;
+  /** Number of reads and writes. */
+  #items = 0;
+  #hasEnded = false;
+
+  /** `ids` has the ids of new jobs. */
+  constructor(ids: JobIds) {
+    this.#ids = ids;
+  }
+
+  put(key: string, value: unknown, expiry: Expiry = {}): void {
+    checkOptions(expiry, expiryRules);
+    this.#add({ type: "put", key, value: stored(value), ttlMs: expiry.ttlMs, lease: expiry.lease });
+  }
+
+  delete(key: string): void {
+    this.#add({ type: "delete", key });
+  }
+
+  append(key: string, value: string | Uint8Array): void {
+    this.#add({ type: "append", key, value });
+  }
+
+  increment(key: string, by: number = 1, expiry: Pick<Expiry, "ttlMs"> = {}): void {
+    checkOptions(expiry, { ttlMs: anything });
+    this.#add({ type: "increment", key, by, ttlMs: expiry.ttlMs });
+  }
+
+  enqueue(queue: Named, data: unknown, options: JobOptions = {}): string {
+    const operation = enqueueOperation(queue, data, options, this.#ids);
+    this.#add(operation);
+    return operation.id;
+  }
+
+  publish(topic: Named, data: unknown, options: MessageOptions = {}): string {
+    checkOptions(options, messageRules);
+    const message = { ...options, type: "publish", topic: nameOf(topic), data } as const;
+    const operation = jobOperation(message, this.#ids);
+    this.#add(operation);
+    return operation.id;
+  }
+
+  table<Value>(table: KvTable<Value>): TableWrites<Value> {
+    return {
+      put: (key, value, expiry) => this.put(keyIn(`${table.name}/`, key), value, expiry),
+      delete: (key) => this.delete(keyIn(`${table.name}/`, key)),
+    };
+  }
+
+  /** Counts a read or a write. Throws `RAFT_INVALID_COMMAND` if there are more than 1,024. */
+  count(): void {
+    checkSize(this.#items + 1);
+    this.#items += 1;
+  }
+
+  /** From now on, all methods throw an error. */
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  checkNotEnded(): void {
+    if (!this.#hasEnded) return;
+    const text = "the function has ended, so its argument `tx` can no longer be used";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: await all calls in the function`);
+  }
+
+  #add(given: TransactionOperation): void {
+    this.checkNotEnded();
+    // Checks the operation, and copies its bytes, which the caller can change before the function ends.
+    const operation = decodeCommand(encodeCommand(given), FORMAT_VERSION) as TransactionOperation;
+    this.count();
+    this.operations.push(operation);
+  }
+}
+
+/**
+ * The store as the function of a transaction sees it. Each call sees the calls before it. The writes take effect together when the
+ * function has returned, or not at all. If `append` or `increment` is impossible, the transaction rejects with `RAFT_INVALID_COMMAND`.
+ */
+export interface TransactionClient extends TransactionWrites {
+  /**
+   * Returns the value of a key, or `undefined` if it does not exist. Only keys that the function reads can cause a conflict, also if it uses
+   * `append` and `increment`.
+   */
+  get(key: string): Promise<KvValue | undefined>;
+  /** Returns a table, with the type of its values. */
+  table<Value>(table: KvTable<Value>): TableInTransaction<Value>;
+}
+
+type KeyChange = Exclude<KvOperation, { readonly type: "get" }>;
+
+const ABSENT = { type: "absent" } as const;
+
+/** The parts of a client that its transactions share. */
+interface Shared {
+  readonly calls: StoreCalls;
+  readonly ids: JobIds;
+  readonly turns: Turns;
+  readonly settings: ClientSettings;
+}
+
+/** One call of `KvClient.transaction` with a function. */
+export class TransactionCall {
+  readonly #shared: Shared;
+  /** Position among the transactions of the client, starting at 1. */
+  readonly #number: number;
+  readonly #signal: AbortSignal | undefined;
+  readonly #timeoutMs: number;
+  /** Returns the time that counts for the time limit, in milliseconds. */
+  readonly #now: () => number;
+  readonly #deadline: number;
+  #conflicts = 0;
+  /** A transaction is in at most one line, so two of them never wait for each other. */
+  #place: Place | undefined;
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  constructor(shared: Shared, options: CallOptions = {}) {
+    checkOptions(options, callRules);
+    this.#shared = shared;
+    shared.turns.started += 1;
+    this.#number = shared.turns.started;
+    this.#signal = options.signal;
+    this.#timeoutMs = options.timeoutMs ?? shared.settings.timeoutMs;
+    const { clock } = shared.settings;
+    const loop = loopOf(clock);
+    // Each read waits for its turn at the event loop. Ten handlers that block for a second each would use up the default limit.
+    this.#now = () => clock.now() - (options.timeoutMs === undefined ? loop.blockedMs : 0);
+    this.#deadline = this.#now() + this.#timeoutMs;
+  }
+
+  /** Runs the function until its result counts. */
+  async run<Value>(run: (tx: TransactionClient) => Value | Promise<Value>): Promise<Value> {
+    const { calls, ids, turns } = this.#shared;
+    try {
+      for (;;) {
+        this.#rest();
+        const seen = new Map<string, Seen>();
+        const attempt = new Attempt(async (key) => {
+          const found = await this.#read(key);
+          seen.set(key, found);
+          return found.read;
+        }, ids);
+        const result = (async () => run(attempt.tx))();
+        const hasReturned = await result.then(
+          () => true,
+          () => false,
+        );
+        const transaction = attempt.end(hasReturned);
+        let conflict: Conflict | undefined;
+        if ([...seen.values()].some(({ timeline }) => timeline !== calls.timeline)) conflict = {};
+        else if (transaction !== undefined) conflict = await this.#commit(transaction, seen);
+        if (conflict === undefined) {
+          turns.leave(this.#place, this.#place && seen.get(this.#place.key));
+          return await result;
+        }
+        await this.#waitAfter(conflict);
+      }
+    } finally {
+      turns.leave(this.#place);
+    }
+  }
+
+  /** Returns the options of the next call. Throws if the transaction was aborted or no time is left. */
+  #rest(): { readonly signal: AbortSignal | undefined; readonly timeoutMs: number } {
+    const signal = this.#signal;
+    if (signal?.aborted === true)
+      throw rejection("RAFT_ABORTED", "the transaction was aborted", { cause: signal.reason });
+    const restMs = this.#deadline - this.#now();
+    if (restMs > 0) return { signal, timeoutMs: restMs };
+    const text = `the transaction has not succeeded within ${this.#timeoutMs} ms`;
+    throw rejection("RAFT_TIMEOUT", `${text}; conflicts with other writes: ${this.#conflicts}`);
+  }
+
+  async #read(key: string): Promise<Seen> {
+    const { calls, turns } = this.#shared;
+    // New transactions could otherwise overtake those that wait, again and again.
+    if (this.#place === undefined && turns.hasLine(key)) await this.#join(key).wait.ended();
+    const options = this.#rest();
+    if (this.#place?.key === key) {
+      const { seen } = this.#place;
+      this.#place.seen = undefined;
+      // An older state may have been replaced before this transaction started.
+      if (seen?.timeline === calls.timeline && seen.started >= this.#number) return seen;
+    }
+    const { started } = turns;
+    const read = await calls.get(key, detached, options);
+    return { read, timeline: calls.timeline, started };
+  }
+
+  /**
+   * Returns the conflict if a condition did not hold, and otherwise updates `seen`. An error is final: if its outcome is unknown, the writes
+   * may have taken effect, so the function must not run again.
+   */
+  async #commit(
+    transaction: TransactionCommand,
+    seen: Map<string, Seen>,
+  ): Promise<Conflict | undefined> {
+    const { calls, turns } = this.#shared;
+    const { started } = turns;
+    // A read that the function has not awaited can end later, and has no condition.
+    const checked = transaction.when.find(({ key }) => key === this.#place?.key)?.key;
+    const { index, result } = await calls.call(transaction, this.#rest());
+    if (result.status === "conflict") return { key: transaction.when[result.failedAt]?.key };
+    if (result.status === "aborted")
+      throw abortError(transaction.then[result.failedAt], result.cause);
+    const before = checked === undefined ? undefined : seen.get(checked);
+    seen.clear();
+    if (checked === undefined || before === undefined) return undefined;
+    let { value, modifiedIndex } = before.read;
+    for (const write of transaction.then.filter(isChange).filter(({ key }) => key === checked)) {
+      value = valueAfter(write, value);
+      modifiedIndex = value === undefined ? undefined : index;
+    }
+    seen.set(checked, { ...before, read: { index, value, modifiedIndex }, started });
+    return undefined;
+  }
+
+  /** Waits for the transactions of this client that conflict at the same key. If there are none, waits for a growing time. */
+  async #waitAfter({ key }: Conflict): Promise<void> {
+    const { turns, settings } = this.#shared;
+    const delayMs = retryDelay(this.#conflicts, settings);
+    this.#conflicts += 1;
+    const place = this.#place;
+    if (key !== undefined && !(place?.key === key && turns.hasTurn(place))) {
+      const joined = this.#join(key);
+      if (!turns.hasTurn(joined)) return joined.wait.ended();
+    }
+    await pause(settings.clock, Math.min(delayMs, this.#rest().timeoutMs), this.#signal);
+  }
+
+  #join(key: string): Place {
+    const { turns } = this.#shared;
+    const { signal, timeoutMs } = this.#rest();
+    turns.leave(this.#place);
+    this.#place = turns.join(key, signal, timeoutMs);
+    return this.#place;
+  }
+}
+
+/** The reason for another run. It has no key if the cluster was replaced. */
+interface Conflict {
+  readonly key?: string | undefined;
+}
+
+/** One run of the function. */
+class Attempt {
+  /** The argument of the function. */
+  readonly tx: TransactionClient;
+  readonly #writes: CollectedWrites;
+  readonly #load: (key: string) => Promise<KvRead<StoredValue>>;
+  /** The first read of each key. Later ones return the same value. */
+  readonly #reads = new Map<string, Promise<StoredValue | undefined>>();
+  /** The conditions that the values of all finished reads are still current. */
+  readonly #conditions: Condition[] = [];
+  /** All these values were current at each log index from `#since` to `#until`. There is none if `#since` is higher. */
+  #since: LogIndex = 0;
+  #until: LogIndex = Infinity;
+
+  constructor(load: (key: string) => Promise<KvRead<StoredValue>>, ids: JobIds) {
+    this.#load = load;
+    this.#writes = new CollectedWrites(ids);
+    const writesTo = this.#writes.table.bind(this.#writes);
+    this.tx = Object.assign(this.#writes, {
+      get: async (key: string) => this.#get(key),
+      table: <Value>(table: KvTable<Value>): TableInTransaction<Value> => ({
+        ...writesTo(table),
+        get: async (key) => (await this.#get(keyIn(`${table.name}/`, key))) as Value | undefined,
+      }),
+    });
+  }
+
+  /**
+   * Ends the run. Returns the transaction that must succeed before the result of the function counts, or `undefined` if it counts in any
+   * case. A function that has thrown an error writes nothing.
+   */
+  end(hasReturned: boolean): TransactionCommand | undefined {
+    this.#writes.end();
+    const writes = hasReturned ? this.#writes.operations : [];
+    if (writes.length === 0 && this.#since <= this.#until) return undefined;
+    return { type: "transaction", when: [...this.#conditions], then: writes, else: [] };
+  }
+
+  async #get(key: string): Promise<KvValue | undefined> {
+    this.#writes.checkNotEnded();
+    const writes = this.#writes.operations.filter(isChange).filter((write) => write.key === key);
+    const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
+    let value = replacedAt === -1 ? await this.#read(key) : undefined;
+    for (const write of writes.slice(Math.max(0, replacedAt))) value = valueAfter(write, value);
+    return value === undefined ? undefined : fromStored(value);
+  }
+
+  #read(key: string): Promise<StoredValue | undefined> {
+    const known = this.#reads.get(key);
+    if (known !== undefined) return known;
+    this.#writes.count();
+    const reading = this.#load(key).then(({ index, value, modifiedIndex }) => {
+      // Nothing is known about the time before an absent key was read.
+      this.#since = Math.max(this.#since, modifiedIndex ?? index);
+      this.#until = Math.min(this.#until, index);
+      const isAbsent = modifiedIndex === undefined;
+      const expected = isAbsent ? ABSENT : ({ type: "index", index: modifiedIndex } as const);
+      this.#conditions.push({ key, expected });
+      return value;
+    });
+    this.#reads.set(key, reading);
+    return reading;
+  }
+}
+
+/** Returns whether the operation changes a key. */
+function isChange(operation: TransactionOperation): operation is KeyChange {
+  return !isJobOperation(operation) && operation.type !== "get";
+}
+
+/** Returns the value of a key after a write, as the members will compute it. Throws an error if they will refuse the write. */
+function valueAfter(write: KeyChange, value: StoredValue | undefined): StoredValue | undefined {
+  const change = changeBy(write, value === undefined ? undefined : { value, index: 0 });
+  if (change.status === "ok") return change.value;
+  throw failureOf(write, change.status);
+}
+
+/** Returns the error for the write that has aborted a transaction. */
+export function abortError(
+  write: TransactionOperation | undefined,
+  cause: OperationResult,
+): RaftError {
+  const isFull = cause.status === "full" && write !== undefined && isJobOperation(write);
+  return isFull ? fullQueueError(write, cause) : failureOf(write, cause.status);
+}
+
+function failureOf(
+  write: TransactionOperation | undefined,
+  status: OperationResult["status"],
+): RaftError {
+  if (isRefusal(status)) return refusalError(status, write && isChange(write) ? write : {});
+  if (write?.type === "publish") {
+    const text = `the transaction cannot publish to the topic ${format(write.topic)}`;
+    return rejection("RAFT_TOO_LARGE", `${text}: ${TOO_MANY_COPIES}`);
+  }
+  const problem =
+    status === "wrong-type" ? "its value has another type" : "the result is too large";
+  const key = write !== undefined && "key" in write ? write.key : undefined;
+  const text = `the transaction cannot ${write?.type} ${format(key)}: ${problem}`;
+  return rejection("RAFT_INVALID_COMMAND", text);
+}

@@ -1,0 +1,124 @@
+/**
+ * The data folder of a member, and how its content is replaced. A replacement can be interrupted at any moment. Until it has
+ * begun to move files, the old data is unchanged. From then on, no member can start with the folder until `finishReplacement`
+ * has completed the replacement.
+ *
+ * ```
+ * <folder>/guard, <folder>/log/     the log
+ * <folder>/state/                   the data of the key-value store
+ * <folder>/recovery-incomplete/     new data that is being written
+ * <folder>/recovery/                new data that is complete
+ * <folder>/before-recovery/         the old data
+ * ```
+ */
+
+import { existsSync, readdirSync } from "node:fs";
+import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { RaftError, storageFailure } from "../../raft/errors.ts";
+import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
+
+/**
+ * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong
+ * together.
+ */
+const GUARD = "guard";
+
+/** Name of the subfolder with the data of the store. */
+export const STATE = "state";
+
+/** Name of the subfolder that keeps the old data. */
+export const OLD_DATA = "before-recovery";
+
+/** Whether `folder` contains data, even if it is incomplete. */
+export function hasData(folder: string): boolean {
+  return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
+}
+
+/**
+ * Throws `RAFT_CORRUPT` if a replacement was interrupted while it moved files. Otherwise the folder would seem to be damaged, and an
+ * operator could delete the only copy of the data.
+ */
+export function assertNotHalfReplaced(folder: string): void {
+  const { complete } = placesIn(folder);
+  if (!isMoving(folder) || readdirSync(complete).length === 0) return;
+  throw new RaftError(
+    "RAFT_CORRUPT",
+    `"quorate recover" or "quorate restore" was interrupted in ${folder}: run it again with the same arguments, and delete nothing before`,
+  );
+}
+
+/** Whether a replacement has begun to move files. Perhaps only an empty folder is left to remove. */
+function isMoving(folder: string): boolean {
+  const { complete, old } = placesIn(folder);
+  return (
+    existsSync(complete) && (existsSync(join(old, GUARD)) || !existsSync(join(complete, GUARD)))
+  );
+}
+
+/**
+ * Replaces the data in `folder` by what `build` writes to the folder that it gets. Yields after every step that a crash can
+ * separate from the next one. Rejects with `RAFT_STORAGE_FAILED`, or with the error of `build`.
+ */
+export async function* replaceData(
+  folder: string,
+  build: (folder: string) => Promise<void>,
+): AsyncGenerator<void> {
+  const { incomplete, complete, old } = placesIn(folder);
+  try {
+    await rm(complete, { recursive: true, force: true });
+    await rm(incomplete, { recursive: true, force: true });
+    await createFolder(resolve(incomplete));
+    // Takes the place of the old state, which belongs to the old log.
+    await mkdir(join(incomplete, STATE), PRIVATE_FOLDER);
+    yield;
+    await build(incomplete);
+    yield;
+    // The old data of an earlier replacement, which must not be taken for that of this one.
+    await rm(old, { recursive: true, force: true });
+    await rename(incomplete, complete);
+    await syncFolder(folder);
+    yield;
+    yield* moveData(folder);
+  } catch (error) {
+    throw storageFailure(error, `cannot replace the data in ${folder}`);
+  }
+}
+
+/** Completes a replacement that was interrupted while it moved files. Returns whether there was one. */
+export async function finishReplacement(folder: string): Promise<boolean> {
+  if (!isMoving(folder)) return false;
+  const isPending = (await readdir(placesIn(folder).complete)).length > 0;
+  for await (const _ of moveData(folder));
+  return isPending;
+}
+
+/** Moves the old data away and the new data to its place, beginning with the guard. Continues where it was interrupted. */
+async function* moveData(folder: string): AsyncGenerator<void> {
+  const { complete, old } = placesIn(folder);
+  await mkdir(old, { recursive: true, mode: PRIVATE_FOLDER });
+  const names = await readdir(complete);
+  for (const name of names.toSorted((a, b) => Number(b === GUARD) - Number(a === GUARD))) {
+    if (existsSync(join(folder, name))) {
+      // If the old data was moved before, a member has tried to start in the meantime and has left this behind.
+      if (existsSync(join(old, name))) await rm(join(folder, name), { recursive: true });
+      else await rename(join(folder, name), join(old, name));
+      await syncFolder(old);
+      await syncFolder(folder);
+      yield;
+    }
+    await rename(join(complete, name), join(folder, name));
+    await syncFolder(folder);
+    yield;
+  }
+  if ((await readdir(old)).length === 0) await rmdir(old);
+  await rmdir(complete);
+}
+
+function placesIn(folder: string) {
+  return {
+    incomplete: join(folder, "recovery-incomplete"),
+    complete: join(folder, "recovery"),
+    old: join(folder, OLD_DATA),
+  };
+}

@@ -1,0 +1,282 @@
+/** `embed` and `connect`: the client of the store, with or without a member in this process. */
+
+import type { EventEmitter } from "node:events";
+import { get } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { buffer } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { isDeepStrictEqual } from "node:util";
+import { callRules } from "../../raft/client/calls.ts";
+import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../../raft/client/options.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import { RaftError, rejection } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { ClientLink } from "../../raft/interfaces/transport.ts";
+import { KvClient } from "../client/client.ts";
+import type { KvClientOptions } from "../client/client.ts";
+import type { NodeStatus } from "../../raft/node/status.ts";
+import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
+import type { Credentials, MemberCredentials } from "../../raft/transport/authentication.ts";
+import type { TcpClientLinkOptions } from "../../raft/transport/tcp-client.ts";
+import { Security } from "../../raft/transport/authentication.ts";
+import { checkOptions, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { lineLogger } from "../../raft/util/logging.ts";
+import { pause, Scope } from "../../raft/util/scope.ts";
+import { sharedWork } from "../util/shared-work.ts";
+import { ALIVE, respond } from "./respond.ts";
+import type { Answer } from "./respond.ts";
+import { settingsOf } from "./options.ts";
+import type { EmbedOptions, Settings } from "./options.ts";
+import { Supervisor } from "./supervisor.ts";
+import type { MemberEvents } from "./supervisor.ts";
+import { isMemberThread, serveInThread } from "./start-thread.ts";
+
+/** The member of a data folder, whichever process runs it. */
+export interface EmbeddedMember extends EventEmitter<MemberEvents> {
+  /** The id of the member, such as `"n1"`. */
+  readonly id: string;
+  /** Whether this process runs the member at the moment. */
+  readonly isHere: boolean;
+  /** Returns the state of the member. Rejects with `RAFT_STOPPED` if no process runs the member for 3 seconds. */
+  status(): Promise<NodeStatus>;
+}
+
+/** The client of the store, with a member as an addition. */
+export interface Embedded extends KvClient {
+  /** The member of the data folder, with its status and its events. */
+  readonly member: EmbeddedMember;
+  /** A request handler for `node:http` that answers `GET /healthz`, `/readyz` and `/metrics`, and 404 for other paths. */
+  readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
+  /**
+   * Resolves when the member has caught up with a leader. By default it waits without a limit. Rejects with `RAFT_TIMEOUT`, which says what
+   * the member waits for, with `RAFT_ABORTED`, `RAFT_STOPPED`, or with the error that has stopped the member.
+   */
+  ready(options?: CallOptions): Promise<void>;
+  /**
+   * Replaces the secrets, the certificates or the revoked names of the member and its client, like `TcpTransport.setCredentials`. Parts that
+   * are left out stay as they are. Call it in every process of the data folder. Resolves when they are in force in this process. Rejects
+   * with `RAFT_INVALID_OPTION`, and changes nothing then.
+   */
+  setCredentials(changes: MemberCredentials): Promise<void>;
+  /**
+   * Closes the client like `KvClient.close`. Then the member hands over its leadership and stops, and another process can take over the
+   * folder. Can be called more than once.
+   */
+  close(): Promise<void>;
+}
+
+/** Options of `connect`. `endpoints` is required. */
+export interface ConnectOptions
+  extends KvClientOptions, Pick<TcpClientLinkOptions, "secret" | "tls" | "clusterId"> {}
+
+/** The client of the store that `connect` returns. */
+export interface Connected extends KvClient {
+  /** Replaces the token, the secret or the certificates. Calls go on meanwhile. Rejects with `RAFT_INVALID_OPTION`, and changes nothing then. */
+  setCredentials(changes: Credentials): Promise<void>;
+}
+
+/** Maximum time in milliseconds for the member to answer, which includes a change of its process. */
+const ANSWER_WITHIN_MS = 3000;
+const RETRY_MS = 50;
+
+const OWN_LINK =
+  "setCredentials does not work with the option link: change the credentials of your link";
+
+/**
+ * Starts a member of the store in this process, and returns a client of its cluster. If another process has the same data folder, this one
+ * is only a client until that one ends.
+ *
+ * ```ts
+ * const db = await embed({ machines: new URL("./shop.js", import.meta.url) });
+ * await db.put("greeting", "hello");
+ * await db.close();
+ * ```
+ *
+ * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
+ * `RAFT_WRONG_MEMBERS` if the folder does not fit `peers`, or like `RaftNode.start`.
+ */
+export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
+  const given = settingsOf(options);
+  // Checks the credentials also in a process that does not run the member yet.
+  const security = new Security(given.tcp, "member");
+  const settings = { ...given, tcp: { ...given.tcp, ...security.credentials } };
+  const { secret, tls } = settings.tcp;
+  const { thread = true, timeoutMs, leaseTtlMs, clusterId, electionTimeoutMs = 0 } = options;
+  if (isMemberThread() || (!thread && isCalledFrom(settings.machines))) {
+    const text =
+      "the module of the machines calls embed: move the machines to a module that does not import the rest of the service";
+    throw rejection("RAFT_INVALID_OPTION", text);
+  }
+  const { id, address } = settings.member;
+  const tcpLink = new TcpClientLink({ secret, tls, clusterId });
+  const { link = tcpLink } = options;
+  const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
+  // A program that only calls connect, or whose member has a thread, does not load the member.
+  const serve = thread ? serveInThread : (await import("./serve.ts")).serve;
+  const supervisor = new Supervisor(settings, serve, logger);
+  try {
+    const note = await supervisor.started;
+    const client = KvClient.connect({
+      endpoints: [...new Set([note.address, ...settings.others])],
+      link: address === undefined ? following(supervisor, link) : link,
+      timeoutMs,
+      // A long election timeout means a slow network or slow machines.
+      attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
+      leaseTtlMs,
+      logger,
+    });
+    return withMember(client, id, supervisor, async (changes) => {
+      if (link !== tcpLink) throwIfInvalid([OWN_LINK]);
+      security.update(changes, id);
+      tcpLink.setCredentials({ secret: changes.secret, tls: changes.tls });
+      await supervisor.renew(security.credentials);
+    });
+  } catch (error) {
+    await supervisor.close();
+    throw error;
+  }
+}
+
+/**
+ * Returns a client of the members at one address `host:port`, at several addresses, or with more options. It connects with the first call.
+ * Without the options `secret` and `tls`, it uses the secret or the token in `QUORATE_SECRET_FILE` or `QUORATE_SECRET`. Throws `RAFT_INVALID_OPTION`.
+ */
+export function connect(options: string | readonly string[] | ConnectOptions): Connected {
+  const isShort = !isObject(options) || Array.isArray(options);
+  const endpoints = typeof options === "string" ? options.split(/\s*,\s*/) : options;
+  const { secret, tls, clusterId, ...rest } = (isShort ? { endpoints } : options) as ConnectOptions;
+  if (rest.link !== undefined && (secret ?? tls ?? clusterId) !== undefined)
+    throwIfInvalid(["link excludes secret, tls and clusterId"]);
+  const link = new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
+  return Object.assign(KvClient.connect({ ...rest, link: rest.link ?? link }), {
+    setCredentials: (changes: Credentials) =>
+      new Promise<void>((resolve) => {
+        if (rest.link !== undefined) throwIfInvalid([OWN_LINK]);
+        resolve(link.setCredentials(changes));
+      }),
+  });
+}
+
+function withMember(
+  client: KvClient,
+  id: string,
+  supervisor: Supervisor,
+  setCredentials: Embedded["setCredentials"],
+): Embedded {
+  const ask = askingOnce(supervisor);
+  const status = async (): Promise<NodeStatus> => {
+    const { code, text } = await ask("/status");
+    if (code === 200) return JSON.parse(String(text)) as NodeStatus;
+    throw supervisor.failure ?? new RaftError("RAFT_STOPPED", String(text).trim());
+  };
+  const member = Object.defineProperty(Object.assign(supervisor.events, { id, status }), "isHere", {
+    get: () => supervisor.isHere,
+  }) as EmbeddedMember;
+  // A service whose member is just moving to another process must not be restarted.
+  const paths = {
+    "/healthz": () => ALIVE,
+    "/readyz": () => ask("/readyz"),
+    "/metrics": sharedMetrics(supervisor),
+  };
+  const closeClient = client.close.bind(client);
+  return Object.assign(client, {
+    member,
+    setCredentials,
+    handler: (request: IncomingMessage, response: ServerResponse) =>
+      void respond(paths, request, response),
+    ready: (options: CallOptions = {}) => untilReady(supervisor, ask, options),
+    // The client needs the member to release its locks.
+    close: () => closeClient().then(() => supervisor.close()),
+  });
+}
+
+type Ask = (path: string) => Promise<Answer>;
+
+async function untilReady(supervisor: Supervisor, ask: Ask, options: CallOptions): Promise<void> {
+  checkOptions(options, callRules);
+  const { signal, timeoutMs } = options;
+  const scope = new Scope(systemClock).endWith(signal, (cause) =>
+    rejection("RAFT_ABORTED", "the caller has given up", { cause }),
+  );
+  if (timeoutMs !== undefined) scope.endAfter(timeoutMs, () => rejection("RAFT_TIMEOUT", ""));
+  try {
+    while ((await scope.race(ask("/readyz"))).code !== 200) {
+      if (supervisor.failure !== undefined) throw supervisor.failure;
+      await scope.sleep(RETRY_MS);
+    }
+  } catch (error) {
+    if (!scope.hasEnded || signal?.aborted === true) throw error;
+    const { code, text } = await ask("/status");
+    const { waitingFor = "it has not caught up with a leader" } =
+      code === 200 ? (JSON.parse(String(text)) as NodeStatus) : { waitingFor: String(text).trim() };
+    throw rejection("RAFT_TIMEOUT", `the member is not ready after ${timeoutMs} ms: ${waitingFor}`);
+  } finally {
+    scope.dispose();
+  }
+}
+
+/** Callers that ask for the same path at the same time share the answer, so that requests to the service are no load for the member. */
+function askingOnce(supervisor: Supervisor): Ask {
+  const open = new Map<string, Promise<Answer>>();
+  return (path) => {
+    const answer = open.get(path) ?? askMember(supervisor, path).finally(() => open.delete(path));
+    open.set(path, answer);
+    return answer;
+  };
+}
+
+/** The member may send the same metrics again. Then slow readers of both answers share the bytes. */
+function sharedMetrics(supervisor: Supervisor): () => Promise<Answer> {
+  let last: Answer | undefined;
+  return sharedWork(systemClock, async () => {
+    const answer = await askMember(supervisor, "/metrics");
+    if (last === undefined || !isDeepStrictEqual(answer, last)) last = answer;
+    return last;
+  });
+}
+
+/** Asks the health server of the member, in whichever process it runs. Never rejects. */
+async function askMember(supervisor: Supervisor, path: string): Promise<Answer> {
+  // Counts attempts and not time, so that a blocked event loop does not count against the member.
+  for (let waitedMs = 0; waitedMs < ANSWER_WITHIN_MS; waitedMs += RETRY_MS) {
+    const { note, failure } = supervisor;
+    if (failure !== undefined) return { code: 503, text: `not ready: ${failure.message}\n` };
+    const attempt = new Scope(systemClock).endAfter(ANSWER_WITHIN_MS);
+    const { signal } = attempt;
+    const answer = note && (await answerAt(note.health + path, signal).catch(() => undefined));
+    attempt.dispose();
+    // Another program may have the port of a member that has ended.
+    if (answer !== undefined && answer.code !== 404) return answer;
+    if (signal.aborted) waitedMs += ANSWER_WITHIN_MS / 2;
+    await pause(systemClock, RETRY_MS);
+  }
+  return { code: 503, text: "not ready: the member does not answer\n" };
+}
+
+async function answerAt(url: string, signal: AbortSignal): Promise<Answer> {
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    get(url, { agent: false, signal }, resolve).on("error", reject);
+  });
+  const { statusCode: code = 503, headers } = response;
+  return { code, text: await buffer(response), type: headers["content-type"] };
+}
+
+/** Returns a link for a cluster of one, whose member has another port after each start. */
+function following(supervisor: Supervisor, link: ClientLink): ClientLink {
+  return {
+    async connect(address, ...rest) {
+      const { note, failure } = supervisor;
+      if (note === undefined)
+        throw new RaftError("RAFT_CONNECTION_LOST", failure?.message ?? "the member is starting");
+      return await link.connect(note.members.length > 1 ? address : note.address, ...rest);
+    },
+    close: () => link.close(),
+  };
+}
+
+/** A module that awaits `embed` while `embed` imports it would wait forever. */
+function isCalledFrom(machines: Settings["machines"]): boolean {
+  if (typeof machines !== "string" || !machines.startsWith("file:")) return false;
+  const { stack = "" } = new Error();
+  return [machines, fileURLToPath(machines)].some((name) => stack.includes(`${name}:`));
+}

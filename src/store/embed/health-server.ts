@@ -1,0 +1,128 @@
+/**
+ * Answers the health checks of Kubernetes over HTTP, and serves metrics for Prometheus. Everyone who reaches the port may ask, so the server has no other paths, and
+ * limits everything that a client can send.
+ */
+
+import { createServer } from "node:http";
+import type { Server } from "node:http";
+import type { Socket } from "node:net";
+import { setTimeout as delay } from "node:timers/promises";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { RaftNode } from "../../raft/node/node.ts";
+import { Metrics } from "../metrics/index.ts";
+import { parseAddress } from "../../raft/util/address.ts";
+import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import { sharedWork } from "../util/shared-work.ts";
+import { limitToOneRequest } from "../util/web.ts";
+import { ALIVE, respond } from "./respond.ts";
+import type { Answer, Paths } from "./respond.ts";
+
+/** Maximum time to wait until the member is ready, before the answer is no. */
+const READY_WITHIN_MS = 2000;
+
+/** Maximum time for a client to send its request and to read the answer. */
+const CONNECTION_TIMEOUT_MS = 5000;
+const MAX_HEADER_BYTES = 4096;
+
+export class HealthServer {
+  /** The member, as soon as its start has begun. */
+  member: Promise<Pick<RaftNode, "ready" | "status">> | undefined;
+  /** Returns further metrics. Must not reject. */
+  moreMetrics: () => Promise<string> = () => Promise.resolve("");
+  #started: Pick<RaftNode, "ready" | "status"> | undefined;
+  /** The question whether the member is ready. All clients wait for the same answer, so that they are no load for the cluster. */
+  #ready: Promise<boolean> | undefined;
+  /** The same answer, but `false` if it takes too long. */
+  #readyInTime: Promise<boolean> | undefined;
+  readonly #server: Server;
+  readonly #metrics = new Metrics();
+
+  private constructor(secret: string) {
+    const paths: Paths = {
+      [`${secret}/healthz`]: () => ALIVE,
+      [`${secret}/readyz`]: () => this.#readiness(),
+      [`${secret}/metrics`]: sharedWork(systemClock, async () => {
+        const text = Buffer.from(this.#metrics.text() + (await this.moreMetrics()));
+        return { code: 200, text, type: this.#metrics.contentType };
+      }),
+      ...(secret === "" ? {} : { [`${secret}/status`]: () => this.#status() }),
+    };
+    const asking = new WeakSet<Socket>();
+    // Every client is a stranger here, so no connection is released.
+    const room = new WaitingRoom({
+      clock: systemClock,
+      size: connectionLimits().web,
+      timeoutMs: CONNECTION_TIMEOUT_MS,
+      hasProgressed: (socket) => asking.has(socket),
+    });
+    this.#server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
+      asking.add(request.socket);
+      // An idle connection would take the place of another one.
+      response.setHeader("connection", "close");
+      void respond(paths, request, response);
+    });
+    this.#server.on("connection", (socket: Socket) => {
+      room.enter(socket);
+      limitToOneRequest(socket);
+    });
+  }
+
+  /**
+   * Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. With `secret`, all paths begin with it,
+   * and `/status` has the status of the member.
+   */
+  static async listen(text: string, secret = ""): Promise<HealthServer> {
+    const health = new HealthServer(secret);
+    const address = parseAddress(text);
+    await new Promise<void>((resolve, reject) => {
+      health.#server.once("error", (error) => {
+        health.close();
+        reject(cannotListen(address, error));
+      });
+      health.#server.listen({ ...address, exclusive: true, backlog: BACKLOG }, resolve);
+    });
+    return health;
+  }
+
+  /** The port on which the server listens. */
+  get port(): number {
+    const address = this.#server.address();
+    return typeof address === "object" ? (address?.port ?? 0) : 0;
+  }
+
+  /** Stops listening and ends all connections. */
+  close(): void {
+    this.#metrics.stop();
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+
+  async #status(): Promise<Answer> {
+    const member = await this.member?.catch(() => undefined);
+    if (member === undefined) return { code: 503, text: "the member has not started\n" };
+    return { code: 200, text: JSON.stringify(member.status()), type: "application/json" };
+  }
+
+  async #readiness(): Promise<Answer> {
+    this.#ready ??= this.#untilReady().finally(() => (this.#ready = undefined));
+    // A race for each request would stay in memory until the member is ready.
+    this.#readyInTime ??= Promise.race([
+      this.#ready,
+      delay(READY_WITHIN_MS, false, { ref: false }),
+    ]).finally(() => (this.#readyInTime = undefined));
+    if (await this.#readyInTime) return { code: 200, text: "ready\n" };
+    const reason = this.#started?.status().waitingFor ?? "it has not caught up with a leader";
+    return { code: 503, text: `not ready: ${reason}\n` };
+  }
+
+  /** Resolves with `true` when the member is ready, and with `false` if it ends before. */
+  async #untilReady(): Promise<boolean> {
+    try {
+      this.#started = await this.member;
+      await this.#started?.ready();
+      return this.#started !== undefined;
+    } catch {
+      return false;
+    }
+  }
+}

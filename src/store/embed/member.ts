@@ -1,0 +1,122 @@
+/** Runs a member of the key-value store from its start to its end. `quorate node` and `embed` both use this. */
+
+import { join } from "node:path";
+import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { Storage } from "../../raft/interfaces/storage.ts";
+import type { Transport } from "../../raft/interfaces/transport.ts";
+import { kvStore } from "../member/index.ts";
+import { machinesIn } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/machines.ts";
+import { readQueueMetrics, readTwoPhaseMetrics } from "../metrics/queues-and-two-phase.ts";
+import { RaftNode } from "../../raft/node/node.ts";
+import type { MemberOptions } from "../../raft/node/options.ts";
+import { fileStorage } from "../../raft/storage/file-storage.ts";
+import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
+import { assertNotHalfReplaced, STATE } from "./data-folder.ts";
+import type { HealthServer } from "./health-server.ts";
+import { levelTables } from "../../raft/tables/index.ts";
+import type { KvStore, KvStoreOptions } from "../member/index.ts";
+
+/** Machines, or the URL of a module that exports them. */
+export type Machines = string | readonly Machine[];
+
+export interface MemberSettings {
+  /** The data folder, or a storage for the log. With a storage, the state is in memory. */
+  readonly data: string | Storage;
+  readonly storage: FileStorageOptions;
+  readonly machines: Machines | undefined;
+  readonly commandTimeoutMs: number | undefined;
+  readonly watchHistoryBytes: number | undefined;
+  readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
+}
+
+/** A running member of the store. */
+export type Member = Pick<RaftNode, "on" | "status">;
+
+/** The connections of a member with its process. */
+export interface MemberHost {
+  readonly transport: Transport;
+  /** The address on which the transport listens, if it is not that of the member. */
+  readonly listen: string | undefined;
+  /** Resolves when the member must stop. */
+  readonly stopping: Promise<unknown>;
+  readonly logger: Logger;
+  readonly health: HealthServer | undefined;
+  readonly onStarted: (member: Member) => void;
+}
+
+/** Returns the key-value store of a member. */
+export function storeIn(folder: string, options: KvStoreOptions = {}): KvStore {
+  return kvStore({ ...options, tables: levelTables(join(folder, STATE)) });
+}
+
+/** Resolves when the member was stopped. Rejects with the error that stopped it. */
+export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
+  const { transport, stopping, logger, health } = host;
+  const { data, member: options, commandTimeoutMs, watchHistoryBytes } = settings;
+  const machines = await load(settings.machines);
+  const store = { machines, commandTimeoutMs, watchHistoryBytes };
+  if (typeof data === "string") assertNotHalfReplaced(data);
+  const starting = RaftNode.start({
+    ...options,
+    ...(typeof data === "string" ? storeIn(data, store) : kvStore(store)),
+    storage: typeof data === "string" ? fileStorage(data, settings.storage) : data,
+    transport,
+    logger,
+  });
+  if (health !== undefined) health.member = starting;
+  // A start cannot be cancelled, and may wait for a name lookup.
+  const member = await Promise.race([starting, stopping.then(() => undefined)]);
+  if (member === undefined) {
+    starting.then((late) => late.stop()).catch(() => undefined);
+    return;
+  }
+  if (health !== undefined) health.moreMetrics = () => storeMetrics(member);
+  // The event "stopped" has the same error.
+  member.on("error", () => undefined);
+  member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
+  member.on("leader", (leader) => {
+    if (leader !== undefined && leader.id !== options.id) logger.info(`follows ${leader.id}`);
+  });
+  const place = typeof data === "string" ? `, data in ${data}` : "";
+  logger.info(`listens on ${host.listen ?? options.address}${place}`);
+  host.onStarted(member);
+
+  void stopping.then(() => member.stop());
+  const failure = await new Promise<RaftError | undefined>((resolve) => {
+    member.once("stopped", resolve);
+  });
+  if (failure !== undefined) throw failure;
+  logger.info("stopped");
+}
+
+/** Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
+async function load(url: Machines | undefined): Promise<readonly Machine[] | undefined> {
+  if (typeof url !== "string") return url;
+  const exported = (await import(url).catch((cause: unknown) => {
+    const advice = isRaftError(cause) ? "" : adviceFor(cause);
+    const text = `cannot load the machines in ${url}: ${messageOf(cause)}${advice}`;
+    throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
+  })) as Readonly<Record<string, unknown>>;
+  const found = machinesIn(exported);
+  if (found.length > 0) return found;
+  const text = `${url} exports no machine: export the result of defineMachine`;
+  throw new RaftError("RAFT_INVALID_OPTION", text);
+}
+
+function adviceFor(error: unknown): string {
+  const code = codeOf(error);
+  if (code === "ERR_MODULE_NOT_FOUND")
+    return ". Name the file that Node runs: the .js file after tsc, the .ts file with type stripping. In a bundle or a test, pass a list of machines with thread: false";
+  if (code === "ERR_UNKNOWN_FILE_EXTENSION")
+    return ". This version of Node does not run TypeScript: name the compiled file, install tsx, or pass a list of machines with thread: false";
+  return "";
+}
+
+/** Returns the metrics that are read from the store, without those that cannot be read at the moment. The health server shares them. */
+async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
+  if (member.status().role !== "leader") return "";
+  const texts = [readQueueMetrics, readTwoPhaseMetrics].map((read) => read(member).catch(() => ""));
+  return (await Promise.all(texts)).join("");
+}

@@ -1,0 +1,237 @@
+/** The options of `embed`, with their checks, their defaults and the environment variables. */
+
+import { hostname, networkInterfaces } from "node:os";
+import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import { rejection } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { Storage } from "../../raft/interfaces/storage.ts";
+import type { ClientLink, Transport } from "../../raft/interfaces/transport.ts";
+import type { KvClientOptions } from "../client/client.ts";
+import type { KvStoreOptions } from "../member/index.ts";
+import {
+  anything,
+  checkOptions,
+  folderPath,
+  format,
+  hasMethods,
+  memberName,
+  must,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
+import type { MemberOptions } from "../../raft/node/options.ts";
+import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
+import type { TcpTransportOptions } from "../../raft/transport/tcp.ts";
+import { memberCredentialRules } from "../../raft/transport/authentication.ts";
+import { addressFrom, isLoopback, parseAddress } from "../../raft/util/address.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import type { Machines, MemberSettings } from "./member.ts";
+
+/** Options of `embed`. All of them are optional. An option takes precedence over its environment variable. */
+export interface EmbedOptions
+  extends
+    Pick<
+      MemberOptions,
+      "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot" | "verifyEveryMs"
+    >,
+    Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
+    Pick<KvStoreOptions, "commandTimeoutMs" | "watchHistoryBytes">,
+    TcpTransportOptions,
+    Pick<KvClientOptions, "timeoutMs" | "leaseTtlMs"> {
+  /** The folder for the data of the member. Default: `QUORATE_DATA`, or else `quorate-data` in the working directory. */
+  readonly data?: string | undefined;
+  /**
+   * The members of the cluster, the same on every instance: `"n1=10.0.0.1:7000,n2=..."` or `{ n1: "10.0.0.1:7000", ... }`. Default:
+   * `QUORATE_PEERS`. Without peers, the member is a cluster of one.
+   */
+  readonly peers?: string | Readonly<Record<string, string>> | undefined;
+  /**
+   * Name of this member. Default: `QUORATE_ID`, or else the only peer that has the name or an address of this machine. In a cluster of
+   * one, `"n1"`.
+   */
+  readonly id?: string | undefined;
+  /** `host:port` at which the others reach this member. Default: the address in `peers`. In a cluster of one, a free port on loopback. */
+  readonly address?: string | undefined;
+  /** Whether the member asks to be added if the peers have a cluster without it. Default `false`. */
+  readonly join?: boolean | undefined;
+  /**
+   * The URL of a module, such as `new URL("./shop.js", import.meta.url)`. The member uses all machines that it exports. With
+   * `thread: false`, also a list of machines.
+   */
+  readonly machines?: URL | Machines | undefined;
+  /** Whether the member runs in a worker thread, where a blocked event loop of the service does not disturb it. Default `true`. */
+  readonly thread?: boolean | undefined;
+  /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
+  readonly logger?: Logger | undefined;
+  /** A storage instead of `data`. The state is then kept in memory. Needs `thread: false`. A member that fails is not started again. */
+  readonly storage?: Storage | undefined;
+  /** A transport instead of TCP. Needs `link` and `thread: false`. A member that fails is not started again. */
+  readonly transport?: Transport | undefined;
+  /** Connects the client to members that use `transport`. */
+  readonly link?: ClientLink | undefined;
+}
+
+/** The checked options for the member. With a thread, they are plain data. */
+export interface Settings extends MemberSettings {
+  readonly tcp: TcpTransportOptions;
+  readonly transport: Transport | undefined;
+  /** The addresses of the other peers. */
+  readonly others: readonly string[];
+  readonly asksToJoin: boolean;
+}
+
+interface Peer {
+  readonly id: string;
+  readonly address: string;
+}
+
+const reachable = must("host:port with a port from 1 to 65535", isReachable);
+
+/** The parts that receive the other options check them. */
+const rules: Rules<keyof EmbedOptions> = {
+  data: folderPath,
+  peers: must(
+    'a string "id=host:port,..." or an object { id: "host:port" }',
+    (value) => typeof value === "string" || (typeof value === "object" && value !== null),
+  ),
+  id: memberName,
+  address: reachable,
+  join: trueOrFalse,
+  machines: must(
+    "the URL of a module, or a list of machines",
+    (value) => typeof value === "string" || value instanceof URL || Array.isArray(value),
+  ),
+  thread: trueOrFalse,
+  logger: hasMethods("info", "warn", "error"),
+  ...memberCredentialRules,
+  insecure: trueOrFalse,
+  listen: reachable,
+  maxClients: anything,
+  clusterId: anything,
+  electionTimeoutMs: anything,
+  heartbeatIntervalMs: anything,
+  snapshot: anything,
+  verifyEveryMs: anything,
+  commandTimeoutMs: anything,
+  watchHistoryBytes: anything,
+  quotaBytes: anything,
+  reserveBytes: anything,
+  timeoutMs: anything,
+  leaseTtlMs: anything,
+  storage: hasMethods("open"),
+  transport: hasMethods("start"),
+  link: hasMethods("connect", "close"),
+};
+
+/** Throws `RAFT_INVALID_OPTION`. */
+export function settingsOf(given: EmbedOptions, environment = process.env): Settings {
+  checkOptions(given, rules);
+  // An empty variable counts as absent, because templates of deployments produce those.
+  const variable = (name: string): string | undefined =>
+    environment[`QUORATE_${name}`] || undefined;
+  const peers = peersFrom(given.peers ?? variable("PEERS") ?? {});
+  const id = given.id ?? variable("ID") ?? (peers.length === 0 ? "n1" : ownId(peers));
+  const self = peers.find((peer) => peer.id === id);
+  const others = peers.filter((peer) => peer !== self).map((peer) => peer.address);
+  const address = given.address ?? self?.address;
+  throwIfInvalid([...memberName("id", id), ...contradictionsIn(given, peers, address, id)]);
+
+  const { machines, secret, tls, revoked, listen, insecure, maxClients, quotaBytes, reserveBytes } =
+    given;
+  const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot, verifyEveryMs } = given;
+  const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
+  return {
+    data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
+    storage: { quotaBytes, reserveBytes },
+    commandTimeoutMs: given.commandTimeoutMs,
+    watchHistoryBytes: given.watchHistoryBytes,
+    machines:
+      typeof machines === "string" || machines instanceof URL ? moduleUrl(machines) : machines,
+    member: {
+      id,
+      ...cluster,
+      address,
+      clusterId,
+      electionTimeoutMs,
+      heartbeatIntervalMs,
+      snapshot,
+      verifyEveryMs,
+    },
+    tcp: { listen, secret, tls, revoked, insecure, maxClients },
+    transport: given.transport,
+    others,
+    asksToJoin: given.join === true && others.length > 0,
+  };
+}
+
+function contradictionsIn(
+  options: EmbedOptions,
+  peers: readonly Peer[],
+  address: string | undefined,
+  id: string,
+): readonly string[] {
+  const { thread = true, machines, storage, transport, link, data, listen } = options;
+  const ids = peers.map((peer) => peer.id).join(", ");
+  const problems = [
+    thread &&
+      Array.isArray(machines) &&
+      'functions cannot be passed to a thread: pass the module of the machines, as in machines: new URL("./machines.js", import.meta.url), or set thread: false',
+    thread && (storage ?? transport) && "storage and transport need thread: false",
+    storage && data !== undefined && "storage and data exclude each other",
+    transport &&
+      (options.secret ?? options.tls ?? options.revoked) !== undefined &&
+      "transport excludes secret, tls and revoked: pass them to the transport",
+    !transport !== !link && "transport and link need each other",
+    address === undefined &&
+      peers.length > 0 &&
+      `id must be one of the ids in peers (${ids}), got ${format(id)}. A member that peers does not list needs the option address`,
+    address === undefined &&
+      peers.length === 0 &&
+      (listen ?? transport) !== undefined &&
+      "listen and transport need address or peers",
+  ];
+  return problems.filter((problem) => typeof problem === "string");
+}
+
+function peersFrom(given: NonNullable<EmbedOptions["peers"]>): readonly Peer[] {
+  const items =
+    typeof given === "string"
+      ? given.split(",").map((item) => item.trim())
+      : Object.entries(given).map(([id, address]) => `${id}=${address}`);
+  return items.map((item) => {
+    const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
+    if (id !== undefined && isReachable(address) && !Array.isArray(given)) return { id, address };
+    const text = `peers and QUORATE_PEERS must be "id=host:port,..." with ports from 1 to 65535, got ${format(given)}`;
+    throw rejection("RAFT_INVALID_OPTION", text);
+  });
+}
+
+/** Finds this machine among the peers without a name lookup, which fails in many containers until they are ready. */
+function ownId(peers: readonly Peer[]): string {
+  const name = hostname().toLowerCase();
+  const addresses = Object.values(networkInterfaces()).flatMap((list = []) =>
+    list.map(({ address }) => address),
+  );
+  const found = peers.filter(({ id, address }) => {
+    const host = parseAddress(address).host.toLowerCase();
+    const isNamed = [id, host, host.split(".")[0]].includes(name) || name.split(".")[0] === host;
+    return isNamed || isLoopback(host) || addresses.includes(host);
+  });
+  if (found[0] !== undefined && found.length === 1) return found[0].id;
+  const ids = (found.length === 0 ? peers : found).map(({ id }) => id).join(", ");
+  const problem = found.length === 0 ? "no peer has" : "several peers have";
+  const text = `${problem} the name or an address of this machine (${name}): set id or QUORATE_ID to one of ${ids}`;
+  throw rejection("RAFT_INVALID_OPTION", text);
+}
+
+function isReachable(value: unknown): boolean {
+  return typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0;
+}
+
+/** Returns the URL of a module. A path is relative to the working directory. */
+export function moduleUrl(module: string | URL): string {
+  return (
+    typeof module === "string" && !module.startsWith("file:") ? pathToFileURL(module) : module
+  ).toString();
+}

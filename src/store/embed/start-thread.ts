@@ -1,0 +1,126 @@
+/** Starts the thread of a member, and receives its reports. */
+
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { MessageChannel, Worker, workerData } from "node:worker_threads";
+import type { MessagePort } from "node:worker_threads";
+import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import type { RaftErrorCode } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Timer } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { MemberCredentials } from "../../raft/transport/authentication.ts";
+import { isObject } from "../../raft/util/check-options.ts";
+import { onAbort } from "../../raft/util/scope.ts";
+import type { Note } from "./notes.ts";
+import type { Settings } from "./options.ts";
+import type { Service } from "./serve.ts";
+
+export interface ThreadData {
+  readonly quorateMember: Settings;
+  /** URL of the thread's program. */
+  readonly entry: string;
+  /** URL of the API of tsx, if the thread must register it. */
+  readonly tsx: string | undefined;
+}
+
+/** A message to the thread. After `"read"`, the thread may send more reports. It closes `done` to confirm that it uses the new credentials. */
+export type Order =
+  "read" | "stop" | { readonly credentials: MemberCredentials; readonly done: MessagePort };
+
+export type Report =
+  | { readonly type: "log"; readonly level: keyof Logger; readonly text: string }
+  | { readonly type: "note"; readonly note: Note }
+  | { readonly type: "failed"; readonly code: RaftErrorCode; readonly text: string };
+
+/** Maximum time in milliseconds for a member to stop. Then its thread is terminated, which is as safe as a crash. */
+const STOP_WITHIN_MS = 10_000;
+
+/** Registers tsx before the first import. This is valid as CommonJS and as a module, because the thread inherits `--input-type`. */
+const BOOTSTRAP = `import("node:worker_threads").then(async ({ workerData: { entry, tsx } }) => {
+  if (tsx !== undefined) (await import(tsx)).register();
+  await import(entry);
+}).catch((error) => process.nextTick(() => { throw error; }));`;
+
+/** Whether this code runs in the thread of a member. */
+export function isMemberThread(): boolean {
+  return isObject(workerData) && "quorateMember" in workerData;
+}
+
+/** Like `serve`, in a new thread. Settles when the thread has ended, and so has closed all its files. */
+export async function serveInThread(settings: Settings, service: Service): Promise<void> {
+  const entry = entryOfThread();
+  const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
+  const data: ThreadData = { quorateMember: settings, entry, tsx: tsxFor(modules) };
+  const thread = new Worker(BOOTSTRAP, { eval: true, workerData: data, name: "quorate" });
+  const order = (message: Order): void => thread.postMessage(message, []);
+  let failure: RaftError | undefined;
+  let timer: Timer | undefined;
+
+  thread.on("message", (reports: readonly Report[]) => {
+    order("read");
+    for (const report of reports) {
+      if (report.type === "log") service.logger[report.level](report.text);
+      else if (report.type === "note") service.onNote(report.note);
+      else failure = new RaftError(report.code, report.text);
+    }
+  });
+  thread.on("error", (cause: unknown) => {
+    const code = isRaftError(cause, "RAFT_INVALID_OPTION") ? cause.code : "RAFT_INTERNAL";
+    failure ??= new RaftError(code, `the member's thread has crashed: ${messageOf(cause)}`, {
+      cause,
+    });
+  });
+  const ignore = onAbort(service.signal, () => {
+    order("stop");
+    timer = systemClock.setTimer(STOP_WITHIN_MS, () => void thread.terminate());
+  });
+  const exited = new Promise<number>((resolve) => thread.once("exit", resolve));
+  service.onRenewable(async (credentials) => {
+    const { port1: answer, port2: done } = new MessageChannel();
+    const closed = new Promise((resolve) => answer.once("close", resolve));
+    thread.postMessage({ credentials, done } satisfies Order, [done]);
+    await Promise.race([closed, exited]);
+    answer.close();
+  });
+  const exitCode = await exited;
+  ignore();
+  timer?.cancel();
+  if (failure !== undefined) throw failure;
+  if (!service.signal.aborted)
+    throw new RaftError("RAFT_INTERNAL", `the member's thread has ended with code ${exitCode}`);
+}
+
+function entryOfThread(): string {
+  // A bundle in the format CommonJS has no `import.meta.url`.
+  const own = (import.meta.url as string | undefined) ?? "";
+  const entry = own.replace(/start-thread(\.[jt]s)$/, "thread-main$1");
+  if (entry !== own && existsSync(fileURLToPath(entry))) return entry;
+  throw new RaftError(
+    "RAFT_UNSUPPORTED",
+    "cannot find the program of the member's thread. If this program is a bundle, leave quorate out of it, or set thread: false",
+  );
+}
+
+/**
+ * Returns the API of tsx if the process runs under tsx, whose hooks do not apply to threads (privatenumber/tsx #354). Also returns it if
+ * Node cannot run one of the `modules` by itself, and tsx is installed.
+ */
+function tsxFor(modules: readonly string[]): string | undefined {
+  const flags = [...process.execArgv, ...(process.env["NODE_OPTIONS"] ?? "").split(" ")];
+  const loader = flags.find((flag) => /(?:^|[=/])tsx(?:$|\/(?:esm|dist\/loader\.mjs)$)/.test(flag));
+  const stripsTypes = Boolean(Reflect.get(process.features, "typescript"));
+  const isNeeded = !stripsTypes && modules.some((url) => /\.[cm]?ts$/.test(url));
+  if (loader === undefined && !isNeeded) return undefined;
+  // The command `tsx` names its loader by a URL, because it need not be a dependency of the service.
+  for (const base of [...(loader?.match(/file:.*/) ?? []), ...modules]) {
+    try {
+      const manifest = pathToFileURL(createRequire(base).resolve("tsx/package.json"));
+      return new URL("dist/esm/api/index.mjs", manifest).href;
+    } catch {
+      // It may be installed next to another module.
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,216 @@
+/** Keeps one member running for a data folder: waits until the folder is free, runs the member, and starts it again after a crash. */
+
+import { EventEmitter } from "node:events";
+import { isRaftError, messageOf, RaftError, rejection, storageFailure } from "../../raft/errors.ts";
+import type { RaftErrorCode } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { RaftNodeEvents } from "../../raft/node/events.ts";
+import { createFolder, lockFolder } from "../../raft/util/folders.ts";
+import { pause } from "../../raft/util/scope.ts";
+import { assertSameKind, markFounding, readNote, removeNote } from "./notes.ts";
+import type { Note } from "./notes.ts";
+import type { Settings } from "./options.ts";
+import type { MemberCredentials } from "../../raft/transport/authentication.ts";
+import type { Renew, Service } from "./serve.ts";
+
+/** Events of the member of a data folder. Processes that do not run it get them a little later, and can miss short states. */
+export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "members"> {
+  /**
+   * An error that a restart cannot cure has stopped the member in this process. Without a listener, it is logged. The process continues as a
+   * client of the other members.
+   */
+  error: [failure: RaftError];
+}
+
+/** Interval in milliseconds at which a process tries to take over the folder. */
+const POLL_MS = 50;
+
+/** Pauses in milliseconds before a restart. They double with each crash, until the member has run for the longest pause. */
+const FIRST_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 30_000;
+
+/** Errors of a first start that are repeated for a while, because the former process may still be closing its files and its port. */
+const OCCUPIED: ReadonlySet<RaftErrorCode> = new Set(["RAFT_LOCKED", "RAFT_ADDRESS_IN_USE"]);
+const MAX_FIRST_STARTS = 5;
+
+/** Errors that a restart can cure. */
+const CURABLE: ReadonlySet<RaftErrorCode> = new Set([
+  ...OCCUPIED,
+  "RAFT_INTERNAL",
+  "RAFT_STORAGE_FAILED",
+]);
+
+export class Supervisor {
+  readonly events: EventEmitter<MemberEvents> = new EventEmitter();
+  /** Resolves with the first note of the member, in this process or another one. Rejects if this process cannot start it. */
+  readonly started: Promise<Note>;
+  /** `undefined` while no member runs. */
+  note: Note | undefined;
+  /** Whether this process holds the folder. */
+  isHere = false;
+  /** The reason why this process no longer runs a member. */
+  failure: RaftError | undefined;
+  #settings: Settings;
+  /** Set while this process runs the member. */
+  #renew: Renew | undefined;
+  readonly #folder: string | undefined;
+  readonly #service: Service;
+  readonly #serve: (settings: Settings, service: Service) => Promise<void>;
+  readonly #closing = new AbortController();
+  readonly #ended: Promise<void>;
+  /** The note that the last events have described. */
+  #last: Note | undefined;
+  #onStarted: (note: Note) => void = () => undefined;
+
+  constructor(
+    settings: Settings,
+    serve: (settings: Settings, service: Service) => Promise<void>,
+    logger: Logger,
+  ) {
+    this.#settings = settings;
+    this.#folder = typeof settings.data === "string" ? settings.data : undefined;
+    this.#serve = serve;
+    this.#service = {
+      signal: this.#closing.signal,
+      logger,
+      onNote: (note) => this.#onNote(note),
+      onRenewable: (renew) => (this.#renew = renew),
+    };
+    const started = new Promise<Note>((resolve) => (this.#onStarted = resolve));
+    const running = this.#run();
+    this.started = Promise.race([started, running.then(() => started)]);
+    this.#ended = running.catch((error: unknown) => this.#onFailure(error));
+  }
+
+  /** Passes valid credentials to the member if it runs in this process, and keeps them for later starts. */
+  async renew(credentials: MemberCredentials): Promise<void> {
+    this.#settings = { ...this.#settings, tcp: { ...this.#settings.tcp, ...credentials } };
+    await this.#renew?.(credentials);
+  }
+
+  /** Resolves when the member has stopped and the folder is free. */
+  close(): Promise<void> {
+    this.failure ??= rejection("RAFT_STOPPED", "the member was closed");
+    this.#closing.abort();
+    return this.#ended;
+  }
+
+  async #run(): Promise<void> {
+    const { signal, logger } = this.#service;
+    // A storage or a transport of the user can be opened only once.
+    const canRestart = this.#folder !== undefined && this.#settings.transport === undefined;
+    for (let crashes = 0; !signal.aborted; crashes += 1) {
+      let startedAt = Infinity;
+      try {
+        const unlock = await this.#takeFolder();
+        startedAt = systemClock.now();
+        await this.#runMember().finally(unlock);
+      } catch (cause) {
+        const error = storageFailure(cause, `cannot run the member of ${this.#folder}`);
+        const isFirst = this.#last === undefined;
+        const repeats = isFirst
+          ? OCCUPIED.has(error.code) && crashes + 1 < MAX_FIRST_STARTS
+          : CURABLE.has(error.code);
+        if (signal.aborted) return logger.error(`${error.code}: ${error.message}`);
+        if (!repeats || !canRestart) throw error;
+        if (systemClock.now() - startedAt > MAX_PAUSE_MS) crashes = 0;
+        const pauseMs = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * 2 ** crashes);
+        if (!isFirst)
+          logger.error(`starts again in ${pauseMs} ms: ${error.code}: ${error.message}`);
+        await pause(systemClock, pauseMs, signal);
+      }
+    }
+  }
+
+  /** Follows the member in another process until the folder is free, or this process closes. Returns a function that frees the folder. */
+  async #takeFolder(): Promise<() => void> {
+    const folder = this.#folder;
+    const { signal } = this.#closing;
+    if (folder === undefined) return () => undefined;
+    assertSameKind(folder, this.#settings);
+    await createFolder(folder);
+    for (let isLocked = false; !signal.aborted; isLocked = true) {
+      const unlock = lockFolder(folder);
+      if (unlock !== undefined) return unlock;
+      // Right after a process has got the folder, the note can still be that of a killed one.
+      if (isLocked) this.#follow(await readNote(folder));
+      await pause(systemClock, POLL_MS, signal);
+    }
+    return () => undefined;
+  }
+
+  #follow(note: Note | undefined): void {
+    const { id } = this.#settings.member;
+    if (note !== undefined && note.id !== id) {
+      const text = `${this.#folder} is the folder of ${note.id}, which runs in another process: give ${id} its own, with data or QUORATE_DATA`;
+      throw new RaftError("RAFT_WRONG_NODE", text);
+    }
+    this.#onNote(note);
+  }
+
+  async #runMember(): Promise<void> {
+    const folder = this.#folder;
+    if (this.#closing.signal.aborted) return;
+    this.isHere = true;
+    try {
+      this.#onNote(undefined);
+      if (folder !== undefined) {
+        await removeNote(folder);
+        assertSameKind(folder, this.#settings);
+        await markFounding(folder, this.#settings);
+      }
+      if (!this.#closing.signal.aborted) await this.#serve(this.#settings, this.#service);
+    } finally {
+      this.isHere = false;
+      this.#renew = undefined;
+      this.#onNote(undefined);
+      if (folder !== undefined) await removeNote(folder).catch(() => undefined);
+    }
+  }
+
+  /** Emits the differences to the last note. A member that does not run counts as a follower without a leader. */
+  #onNote(note: Note | undefined): void {
+    this.note = note;
+    const last = this.#last;
+    const next = note ?? (last && { ...last, role: "follower", leader: undefined });
+    if (next === undefined) return;
+    this.#last = next;
+    if (last === undefined) return this.#onStarted(next);
+    const { role, term, leader, members } = next;
+    const changes = [
+      (role !== last.role || term !== last.term) &&
+        (() => this.events.emit("role", { role, term })),
+      leader?.id !== last.leader?.id && (() => this.events.emit("leader", leader)),
+      membersIn(next) !== membersIn(last) && (() => this.events.emit("members", members)),
+    ];
+    // A listener that throws must not count as a failure of the member.
+    for (const emit of changes) if (emit !== false) process.nextTick(emit);
+  }
+
+  #onFailure(cause: unknown): void {
+    const code = isRaftError(cause) ? cause.code : "RAFT_INTERNAL";
+    const advice = code === "RAFT_CORRUPT" ? `. ${replacementOf(this.#settings)}` : "";
+    const text = `the member has stopped, and this process continues as a client: ${messageOf(cause)}${advice}`;
+    const failure = new RaftError(code, text, { cause });
+    this.failure ??= failure;
+    // The caller of `embed` gets the error of the first start.
+    if (this.#last === undefined) return;
+    this.#onNote(undefined);
+    if (this.events.listenerCount("error") === 0) this.#service.logger.error(`${code}: ${text}`);
+    else process.nextTick(() => this.events.emit("error", failure));
+  }
+}
+
+/** The messages of other errors have their own advice. */
+function replacementOf({ member, others }: Settings): string {
+  return others.length === 0
+    ? 'Stop the service, move its data folder away, and run "quorate restore" with a backup'
+    : `Stop this instance, move its data folder away, start it again, and run "quorate members replace ${member.id}"`;
+}
+
+function membersIn({ members }: Note): string {
+  return JSON.stringify(
+    members.map(({ id, storeId, address, learner }) => [id, storeId, address, learner]),
+  );
+}

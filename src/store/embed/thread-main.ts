@@ -1,0 +1,79 @@
+/** The program of a member's thread. It never waits for the thread of the service, which may be blocked. */
+
+import { inspect } from "node:util";
+import { parentPort, workerData } from "node:worker_threads";
+import { isRaftError, messageOf } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import { serve } from "./serve.ts";
+import type { Renew } from "./serve.ts";
+import type { Order, Report, ThreadData } from "./start-thread.ts";
+
+/** Maximum numbers of log lines and of notes that wait until the service has read the last reports. The oldest are dropped. */
+const MAX_LINES = 1000;
+const MAX_NOTES = 100;
+
+const stopping = new AbortController();
+const lines: Report[] = [];
+const notes: Report[] = [];
+let dropped = 0;
+let isUnread = false;
+let hasStarted = false;
+let renew: Renew | undefined;
+
+/** A port has no limit of its own, so only one message is in flight. */
+function send(): void {
+  if (isUnread || lines.length + notes.length === 0) return;
+  if (dropped > 0) {
+    const text = `${dropped} log lines were dropped, because the event loop of the service was blocked`;
+    lines.unshift({ type: "log", level: "warn", text });
+  }
+  dropped = 0;
+  isUnread = true;
+  parentPort?.postMessage([...lines.splice(0), ...notes.splice(0)], []);
+}
+
+function log(level: keyof Logger, text: string): void {
+  if (lines.push({ type: "log", level, text }) > MAX_LINES) dropped += lines.splice(0, 1).length;
+  send();
+}
+
+parentPort?.on("message", (order: Order) => {
+  if (order === "stop") return stopping.abort();
+  if (order !== "read") {
+    void renew?.(order.credentials);
+    return order.done.close();
+  }
+  isUnread = false;
+  send();
+});
+
+// The code of a machine can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
+process.on("unhandledRejection", (error) => {
+  // While the module of the machines is loaded, the error belongs to the caller of `embed`.
+  if (!hasStarted) throw error;
+  log("error", `a promise in the member's thread was rejected, and not awaited: ${inspect(error)}`);
+});
+
+try {
+  await serve((workerData as ThreadData).quorateMember, {
+    signal: stopping.signal,
+    logger: {
+      info: (text) => log("info", text),
+      warn: (text) => log("warn", text),
+      error: (text) => log("error", text),
+    },
+    onRenewable: (given) => (renew = given),
+    onNote: (note) => {
+      hasStarted = true;
+      if (notes.push({ type: "note", note }) > MAX_NOTES) notes.shift();
+      send();
+    },
+  });
+} catch (error) {
+  const code = isRaftError(error) ? error.code : "RAFT_INTERNAL";
+  notes.push({ type: "failed", code, text: messageOf(error) });
+}
+isUnread = false;
+send();
+// Ends only this thread. The module of the machines may have timers or connections of its own.
+process.exit();

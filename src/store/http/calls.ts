@@ -1,0 +1,232 @@
+/** The calls that are more than a method of `KvClient`: those that wait, and those for which a `KvClient` keeps a state. */
+
+import { isRaftError, rejection } from "../../raft/errors.ts";
+import type { RaftErrorCode } from "../../raft/errors.ts";
+import { refusalError, storeCalls } from "../client/calls.ts";
+import type { StoreCalls } from "../client/calls.ts";
+import type { ClientParts, KvClient } from "../client/client.ts";
+import { uuidOf } from "../client/jobs/attempt.ts";
+import {
+  stored,
+  storedOperation,
+  transactionCommand,
+  transactionFrom,
+  writeFrom,
+} from "../client/keys.ts";
+import type { KvWrite, Transaction } from "../client/keys.ts";
+import { ChangeReader } from "../client/watch.ts";
+import type { Step } from "../client/watch.ts";
+import type { Selection } from "../protocol/changes.ts";
+import { keysAndWritesIn, leasesIn } from "../protocol/commands.ts";
+import type { KvCommand } from "../protocol/commands.ts";
+import type { WorkerId } from "../protocol/jobs.ts";
+import type { KvOperation } from "../protocol/keys.ts";
+import type { AcquireCommand } from "../protocol/locks.ts";
+import type { CallOutcome } from "../protocol/machine-calls.ts";
+import { dataIn, isDataText } from "../protocol/plain-data.ts";
+import { fromStored } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { format, isObject } from "../../raft/util/check-options.ts";
+import type { Scope } from "../../raft/util/scope.ts";
+import { MAX_BODY_BYTES } from "../util/web.ts";
+import { Failure, refusal } from "./failures.ts";
+import type { Place } from "./shapes.ts";
+
+/** Everything that a call can use. */
+export interface Context extends Omit<ClientParts, "leases"> {
+  /** It can have the role of an operator, so it must send no command that belongs to a lease. */
+  readonly client: KvClient;
+  /** Sends commands with the rights of an application. */
+  readonly store: StoreCalls;
+  /** The address of the caller. */
+  readonly address: string | undefined;
+  /** Starts the long poll of the request. It ends after a while, or with the connection. Throws `RAFT_OVERLOADED` if too many polls wait. */
+  readonly startPoll: () => Scope;
+  /** Calls a function that needs much memory, when few others are running. */
+  readonly inTurn: <Value>(read: () => Promise<Value>) => Promise<Value>;
+}
+
+/** Returns the id of the cluster in a timeline. */
+export function clusterOf(timeline: string = ""): string {
+  return timeline.replace(/\/.*/, "");
+}
+
+/** Resolves when a leader has confirmed that the member of the client is current. Rejects like a read. */
+export function confirm(client: KvClient, timeoutMs?: number): Promise<unknown> {
+  return client.get("_ready", { timeoutMs });
+}
+
+/** Returns whether this is the id of the cluster. The client may have been idle while the cluster was replaced, so it asks before it says no. */
+export async function isOwnCluster({ client, calls }: Context, cluster: string): Promise<boolean> {
+  if (cluster !== calls.timeline) await confirm(client);
+  return cluster === clusterOf(calls.timeline);
+}
+
+/** Executes an operation that can give its key a lease. */
+export async function write(context: Context, operation: KvOperation<unknown>): Promise<KvWrite> {
+  return writeFrom(await callWithOwnLeases(context, storedOperation(operation)), operation);
+}
+
+export async function transact(context: Context, transaction: Transaction) {
+  const command = transactionCommand(transaction, context.ids);
+  return transactionFrom(await callWithOwnLeases(context, command));
+}
+
+/** Sends a command whose keys may only get the leases of the callers. */
+async function callWithOwnLeases<Command extends KvCommand>(
+  { store, calls }: Context,
+  command: Command,
+) {
+  try {
+    return await store.call(command);
+  } catch (error) {
+    if (!isRaftError(error, "RAFT_FORBIDDEN") || error.outcome !== "rejected") throw error;
+    // Members of version 0.2.0 refuse to check such a command. They do check one that ends no jobs.
+    for (const lease of new Set(leasesIn(keysAndWritesIn(command))))
+      await store.call({ type: "finish", lease, request: 1, ends: [] });
+    return await storeCalls(calls).call(command);
+  }
+}
+
+export async function nextEvent(context: Context, selection: Selection, after: Place | undefined) {
+  const { calls, inTurn } = context;
+  const reader = new ChangeReader(calls, selection, "");
+  const poll = context.startPoll();
+  // Another server may have seen more of the log than the member of this one.
+  const options = { signal: poll.signal, consistency: "linearizable" } as const;
+  let step: Step | undefined;
+  if (after !== undefined) {
+    const index = after.id;
+    try {
+      if (await poll.race(isOwnCluster(context, after.cluster)))
+        step = await reader.changes({ index, timeline: calls.timeline }, true, options);
+    } catch (error) {
+      if (poll.hasEnded) return { type: "changes", index, changes: [], after } as const;
+      throw error;
+    }
+  }
+  const state = (): Promise<Step> => reader.state({ signal: poll.signal }, MAX_BODY_BYTES);
+  const { event, position } = step ?? (await poll.race(inTurn(state)));
+  return { ...event, after: { cluster: clusterOf(position.timeline), id: position.index } };
+}
+
+export async function acquire({ store, startPoll }: Context, command: AcquireCommand) {
+  const { name, lease, request, wait } = command;
+  const { timeline } = store;
+  // Before the command, because 429 promises that the request has no place. The poll does not abort the command.
+  const poll = wait ? startPoll() : undefined;
+  let { state } = (await store.call(command)).result;
+  if (state.status === "waiting" && poll !== undefined) {
+    const query = { type: "request", name, lease, request } as const;
+    // The request keeps its place, whatever ends the poll. The next request gets an error that lasts.
+    const found = await store.wait(query, { signal: poll.signal }, timeline).catch(() => undefined);
+    state = found?.answer.state ?? state;
+  }
+  if (state.status === "refused" && !wait) {
+    // This may be the repetition of a request that has found the lock taken.
+    const { entries } = (await store.ask({ type: "locks", name, limit: 1 })).answer;
+    if (entries.length > 0) state = { status: "taken" };
+  }
+  const { status } = state;
+  if (status === "lost") throw refusalError(status);
+  if (status === "gone" || status === "refused") throw ended(request);
+  if (status !== "overloaded") return { ...state, status };
+  const text = `10,000 requests wait for the lock ${format(name)}, or 20,000 things belong to the lease`;
+  throw rejection("RAFT_OVERLOADED", `${text}: try again later, with the next request number`);
+}
+
+/** Returns the error for a request number that is used up. */
+export function ended(request: number): Error {
+  const cause = "it was released, has left, has found the lock taken, or its lease has ended";
+  const text = `the request ${request} of the lease has ended, because ${cause}`;
+  return rejection("RAFT_LOST", `${text}: a new request needs the next number`);
+}
+
+/** Time in milliseconds after which a worker asks a new leader again. */
+const RETRY_MS = 20;
+
+const NOT_PLAIN = "the data of the job is not plain data: it is not JSON, or beyond its limits";
+
+export async function claimedJobs({ store, startPoll }: Context, worker: WorkerId, after: number) {
+  const { timeline } = store;
+  const poll = startPoll();
+  const query = { type: "worker", ...worker, after } as const;
+  try {
+    for (;;) {
+      const { jobs } = (await store.wait(query, { signal: poll.signal }, timeline)).answer;
+      if (jobs === undefined) throw ended(worker.request);
+      const last = jobs.at(-1);
+      if (last !== undefined) {
+        const ends = jobs.flatMap(({ claim, data }) =>
+          isDataText(data) ? [] : ({ type: "failed", claim, reason: NOT_PLAIN } as const),
+        );
+        if (ends.length > 0) await store.call({ type: "finish", ...worker, ends });
+        const valid = jobs.filter((job) => !ends.some(({ claim }) => claim === job.claim));
+        const all = valid.map((job) => ({
+          ...job,
+          data: dataIn(job.data),
+          attemptTimeoutMs: job.timeoutMs,
+          idempotencyKey: uuidOf(job.identity),
+        }));
+        return { jobs: all, after: last.claim };
+      }
+      // The leader is changing, and only a leader sends jobs.
+      await poll.sleep(RETRY_MS);
+    }
+  } catch (error) {
+    if (poll.hasEnded) return { jobs: [], after };
+    throw error;
+  }
+}
+
+/** These errors describe the job, so asking again would not help. */
+const WITHOUT_RESULT: Partial<Record<RaftErrorCode, "failed" | "not-found" | "no-result">> = {
+  RAFT_JOB_FAILED: "failed",
+  RAFT_UNKNOWN_JOB: "not-found",
+  RAFT_NO_RESULT: "no-result",
+};
+
+export async function resultOfJob({ client, startPoll }: Context, queue: string, id: string) {
+  const poll = startPoll();
+  try {
+    const result = await client.queue(queue).result(id, { signal: poll.signal });
+    return { status: "done", result: result as KvValue | undefined } as const;
+  } catch (error) {
+    if (poll.hasEnded || isRaftError(error, "RAFT_LOST")) return { status: "waiting" } as const;
+    const status = isRaftError(error) ? WITHOUT_RESULT[error.code] : undefined;
+    if (status === undefined) throw error;
+    return { status, message: (error as Error).message };
+  }
+}
+
+/** The server does not have the definition of the machine. So it tries a query, which costs no log entry, and then a command. */
+export async function callMachine(
+  { store, ids }: Context,
+  machine: string,
+  name: string,
+  given: readonly KvValue[],
+) {
+  const call = { type: "call", machine, name, arguments: given.map(stored) } as const;
+  const query = await store.ask(call).catch((error: unknown) => {
+    if (isRaftError(error, "RAFT_INVALID_COMMAND") || isRaftError(error, "RAFT_TOO_LARGE")) return;
+    throw error;
+  });
+  if (query !== undefined) return { index: query.index, value: valueOf(query.answer.outcome) };
+  const { index, result } = await store.call({ ...call, id: ids.next() });
+  if (result.status === "ended") return { index, value: valueOf(result.outcome) };
+  if (result.status === "again") throw rejection("RAFT_INTERNAL", "the command has not run");
+  const text = `${machine}.${name}: ${result.reason}`;
+  throw result.isFull
+    ? rejection("RAFT_OVERLOADED", text)
+    : refusal(422, "RAFT_INVALID_COMMAND", text);
+}
+
+function valueOf(outcome: CallOutcome): KvValue | undefined {
+  if (outcome.type === "returned")
+    return outcome.value === undefined ? undefined : fromStored(outcome.value);
+  const { name, message } = outcome;
+  const fields = outcome.fields === undefined ? undefined : fromStored(outcome.fields);
+  const own: unknown = isObject(fields) ? Reflect.get(fields, "code") : undefined;
+  const code = typeof own === "string" ? own : "RAFT_COMMAND_FAILED";
+  throw new Failure(422, { code, outcome: "rejected", message, name, fields });
+}

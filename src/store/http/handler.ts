@@ -1,0 +1,284 @@
+/** Answers requests over HTTP with a client of the store. It checks who asks, limits what requests may use, and keeps nothing between them. */
+
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
+import { isRaftError, rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import { storeCalls } from "../client/calls.ts";
+import type { StoreCalls } from "../client/calls.ts";
+import { partsOf } from "../client/client.ts";
+import type { ClientParts, KvClient } from "../client/client.ts";
+import { encodeAsApplication } from "../member/command-roles.ts";
+import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { Scope } from "../../raft/util/scope.ts";
+import { hasForeignOrigin, hasOwnHost, matcherOf, readBody } from "../util/web.ts";
+import { confirm, isOwnCluster } from "./calls.ts";
+import type { Context } from "./calls.ts";
+import { FAILURE, failureOf, refusal } from "./failures.ts";
+import type { Failure } from "./failures.ts";
+import { ROUTES } from "./routes.ts";
+import type { Route } from "./routes.ts";
+import { jsonIn } from "./shapes.ts";
+
+/** Options for `httpHandler`. */
+export interface HttpOptions {
+  /** Callers must send it as `Authorization: Bearer TOKEN`, and may then make all calls. It has at least 16 characters of ASCII, without spaces. */
+  readonly token?: string | undefined;
+  /** Without a token: the names in `Host` that are accepted in addition to `localhost` and IP addresses. They have no port. */
+  readonly allowedHosts?: readonly string[] | undefined;
+}
+
+/** A request handler for `node:http`. */
+export interface HttpHandler {
+  (request: IncomingMessage, response: ServerResponse): void;
+  /** Answers waiting polls at once, and further requests with 503. Resolves when all requests are answered. Closes neither the client nor a lease. */
+  close(): Promise<void>;
+}
+
+export const httpRules: Rules<keyof HttpOptions> = {
+  // The message must not quote the token.
+  token: (name, value) =>
+    typeof value === "string" && /^[!-~]{16,}$/.test(value)
+      ? NO_PROBLEMS
+      : [`the ${name} must have at least 16 characters of ASCII, without spaces`],
+  allowedHosts: listOf(
+    "names",
+    must(
+      "a host name without a port",
+      (name) => typeof name === "string" && /^[\w.-]+$/.test(name),
+    ),
+  ),
+};
+
+/** Maximum duration of a long poll in milliseconds. The answer still reaches a caller that waits for 10 seconds. */
+export const POLL_MS = 9_500;
+const MAX_POLLS = 1000;
+
+/** Maximum size of all bodies in progress, those of requests and those of answers. */
+const MAX_BYTES = 64 * 2 ** 20;
+
+/** Size of a body that is never refused, so that large ones cannot delay a renewal. The number of connections limits small ones. */
+const SMALL_BYTES = 16 * 1024;
+
+/** Maximum time in milliseconds for a caller to read an answer that is not small. */
+const READ_WITHIN_MS = 60_000;
+
+/** Maximum number of states of watches that are read at the same time. */
+const MAX_STATES = 8;
+
+const READY_WITHIN_MS = 2000;
+
+const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name}`, route]));
+
+/**
+ * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/http.md. It reads the body itself, so no other handler may do
+ * so before. Callers have the rights of an application, even if `client` is an operator. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * const handler = httpHandler(connect("10.0.0.1:7000"));
+ * createServer({ keepAliveTimeout: 75_000 }, handler).listen(7180, "127.0.0.1");
+ * ```
+ */
+export function httpHandler(client: KvClient, options: HttpOptions = {}): HttpHandler {
+  checkOptions(options, httpRules);
+  const front = new Front(client, options);
+  return Object.assign(front.handle, { close: () => front.close() });
+}
+
+/** The resources of a request until its answer. */
+interface Held {
+  bytes: number;
+  poll: Scope | undefined;
+}
+
+export class Front {
+  /** Called for each request of a caller that may use the store. */
+  onAdmitted: (socket: Socket) => void = () => undefined;
+  readonly #client: KvClient;
+  readonly #parts: ClientParts;
+  readonly #store: StoreCalls;
+  readonly #clock: Clock;
+  #isToken: ((given: string) => boolean) | undefined;
+  readonly #hosts: readonly string[];
+  readonly #closing = new AbortController();
+  /** Ends when the front is closing and all requests are answered. */
+  readonly #closed: Scope;
+  /** The last function of each line of `Context.inTurn`. */
+  readonly #turns: Promise<unknown>[] = [];
+  #requests = 0;
+  #polls = 0;
+  #bytes = 0;
+  /** All callers of `/readyz` wait for the same read, because they need no token. */
+  #ready: Promise<unknown> | undefined;
+
+  constructor(client: KvClient, { token, allowedHosts = [] }: HttpOptions) {
+    this.#client = client;
+    this.#parts = partsOf(client);
+    this.#store = storeCalls(this.#parts.calls, encodeAsApplication);
+    this.#clock = this.#parts.calls.settings.clock;
+    if (token !== undefined) this.setToken(token);
+    this.#hosts = allowedHosts.map((name) => name.toLowerCase());
+    this.#closed = new Scope(this.#clock);
+  }
+
+  readonly handle = (request: IncomingMessage, response: ServerResponse): void =>
+    void this.#serve(request, response);
+
+  setToken(token: string): void {
+    this.#isToken = matcherOf(token);
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort(rejection("RAFT_STOPPED", "the server is stopping: ask another one"));
+    if (this.#requests === 0) this.#closed.end();
+    return this.#closed.ended();
+  }
+
+  /** Never rejects. */
+  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const held: Held = { bytes: 0, poll: undefined };
+    const stranger = this.#refusalOf(request);
+    if (stranger === undefined) this.onAdmitted(request.socket);
+    const isProbe = request.url === "/readyz" && request.method === "GET";
+    let [status, body] = [200, ""];
+    this.#requests += 1;
+    try {
+      if (stranger !== undefined && !(isProbe && stranger.status === 401)) throw stranger;
+      this.#closing.signal.throwIfAborted();
+      body = isProbe ? await this.#readiness() : await this.#call(request, response, held);
+    } catch (error) {
+      const failure = failureOf(error);
+      [status, body] = [failure.status, JSON.stringify(FAILURE.write(failure.body))];
+    }
+    this.#bytes -= held.bytes;
+    if (held.poll !== undefined) this.#polls -= 1;
+    held.poll?.dispose();
+    const isLast = stranger !== undefined || status === 408 || this.#closing.signal.aborted;
+    this.#send(response, status, `${body}\n`, isLast);
+    this.#requests -= 1;
+    if (this.#requests === 0 && this.#closing.signal.aborted) this.#closed.end();
+  }
+
+  #refusalOf(request: IncomingMessage): Failure | undefined {
+    if (hasForeignOrigin(request))
+      return refusal(403, "RAFT_FORBIDDEN", "requests with an Origin header are refused");
+    if (this.#isToken !== undefined) {
+      const [, token = ""] = /^Bearer +(\S+)$/i.exec(request.headers.authorization ?? "") ?? [];
+      if (this.#isToken(token)) return undefined;
+      return refusal(401, "RAFT_FORBIDDEN", "send the token as Authorization: Bearer TOKEN");
+    }
+    if (hasOwnHost(request, this.#hosts)) return undefined;
+    const advice =
+      "or start the server with a token, or allow the name (--allowed-hosts, allowedHosts)";
+    return refusal(403, "RAFT_FORBIDDEN", `Host must be localhost or an IP address, ${advice}`);
+  }
+
+  async #readiness(): Promise<string> {
+    this.#ready ??= confirm(this.#client, READY_WITHIN_MS).finally(() => (this.#ready = undefined));
+    await this.#ready.catch((error: unknown) => {
+      // The message of the error has the addresses of the members.
+      throw refusal(503, isRaftError(error) ? error.code : "RAFT_INTERNAL", "no leader answers");
+    });
+    return '{"status":"ready"}';
+  }
+
+  async #call(request: IncomingMessage, response: ServerResponse, held: Held): Promise<string> {
+    const route = routeOf(request);
+    const body = await readBody(request, this.#clock, (length) => {
+      this.#bytes += length - held.bytes;
+      held.bytes = length;
+      return length > SMALL_BYTES && this.#bytes > MAX_BYTES ? full() : undefined;
+    }).catch((error: RaftError) => {
+      throw error.code === "RAFT_TIMEOUT" ? refusal(408, error.code, error.message) : error;
+    });
+    const clusters: string[] = [];
+    const fields = route.request.read("", jsonIn(body), clusters);
+    const { calls, ids } = this.#parts;
+    const context: Context = {
+      client: this.#client,
+      calls,
+      store: this.#store,
+      ids,
+      address: request.socket.remoteAddress,
+      startPoll: () => (held.poll = this.#startPoll(response)),
+      inTurn: this.#inTurn,
+    };
+    const [cluster] = clusters;
+    if (cluster !== undefined) {
+      const isOwn =
+        clusters.every((each) => each === cluster) && (await isOwnCluster(context, cluster));
+      if (!isOwn) throw rejection("RAFT_LOST", "the lease belongs to another cluster");
+    }
+    const answer = JSON.stringify(route.answer.write(await route.run(fields, context)));
+    // The answer to a write is never refused, because the write has happened.
+    const isLarge = route.repeat === "read" && answer.length > SMALL_BYTES;
+    if (isLarge && this.#bytes > MAX_BYTES) throw full();
+    return answer;
+  }
+
+  #startPoll(response: ServerResponse): Scope {
+    if (this.#polls === MAX_POLLS)
+      throw rejection("RAFT_OVERLOADED", `${MAX_POLLS} polls wait in this server: ask another one`);
+    this.#polls += 1;
+    const poll = new Scope(this.#clock, this.#closing.signal).endAfter(POLL_MS, () =>
+      rejection("RAFT_TIMEOUT", `the cluster has not answered within ${POLL_MS} ms`),
+    );
+    const end = (): void => poll.end(rejection("RAFT_ABORTED", "the connection was closed"));
+    if (response.destroyed) end();
+    else response.once("close", () => response.writableEnded || end());
+    return poll;
+  }
+
+  readonly #inTurn: Context["inTurn"] = (read) => {
+    const before = this.#turns.length === MAX_STATES ? this.#turns.shift() : undefined;
+    const turn = Promise.resolve(before).then(read);
+    // The line must not keep the result in memory.
+    this.#turns.push(Promise.allSettled([turn]).then(() => undefined));
+    return turn;
+  };
+
+  #send(response: ServerResponse, status: number, body: string, isLast: boolean): void {
+    // A service may have answered in the meantime, for example after a time limit of its own.
+    if (response.headersSent || response.destroyed) return;
+    const length = Buffer.byteLength(body);
+    const headers: OutgoingHttpHeaders = {
+      "content-type": "application/json",
+      "content-length": length,
+    };
+    if (isLast) headers["connection"] = "close";
+    if (status === 401) headers["www-authenticate"] = "Bearer";
+    if (status === 405) headers["allow"] = response.req.url === "/readyz" ? "GET" : "POST";
+    response.writeHead(status, headers).end(body);
+    if (length <= SMALL_BYTES) return;
+    this.#bytes += length;
+    const sending = new Scope(this.#clock).endAfter(READ_WITHIN_MS, () => response.destroy());
+    response.once("close", () => sending.end());
+    void sending.ended().then(() => {
+      sending.dispose();
+      this.#bytes -= length;
+    });
+  }
+}
+
+/** Throws unless the request is a call with JSON. A form of a web page cannot have this content type. */
+function routeOf({ url = "", method, headers, readableEnded }: IncomingMessage): Route {
+  const route = PATHS.get(url);
+  const code = "RAFT_INVALID_COMMAND";
+  if (url === "/readyz") throw refusal(405, code, "use GET");
+  if (route === undefined) {
+    const known = [...PATHS.keys()].join(", ");
+    throw refusal(404, code, `there is no call ${format(url.slice(0, 100))}: there are ${known}`);
+  }
+  if (method !== "POST") throw refusal(405, code, "use POST with a JSON object");
+  if (!/^application\/json *(;|$)/i.test(headers["content-type"] ?? ""))
+    throw refusal(415, code, "send the header Content-Type: application/json");
+  if (readableEnded)
+    throw refusal(503, "RAFT_UNSUPPORTED", "another handler of the server has read the body");
+  return route;
+}
+
+function full(): RaftError {
+  return rejection("RAFT_OVERLOADED", "the server has 64 MiB of bodies in progress: try again");
+}

@@ -1,0 +1,128 @@
+/** A server for the calls over HTTP, with limits for its connections. */
+
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { Server as TlsServer } from "node:https";
+import type { AddressInfo, Socket } from "node:net";
+import { createSecureContext } from "node:tls";
+import { messageOf, rejection } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { KvClient } from "../client/client.ts";
+import { formatAddress, isLoopback, parseAddress } from "../../raft/util/address.ts";
+import { anything, checkOptions, hostAndPort, trueOrFalse } from "../../raft/util/check-options.ts";
+import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import { Scope } from "../../raft/util/scope.ts";
+import { limitToOneRequest, REQUEST_WITHIN_MS } from "../util/web.ts";
+import { Front, httpRules } from "./handler.ts";
+import type { HttpOptions } from "./handler.ts";
+
+/** Options for `serveHttp`. */
+export interface HttpServerOptions extends HttpOptions {
+  /** `host:port`. Port 0 selects a free one. Beyond loopback, the server needs `tls` and `token`, or `insecure`. */
+  readonly listen: string;
+  /** The certificate and the key of this server for HTTPS, as PEM. */
+  readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
+  /** Allows listening beyond loopback without `tls` or without `token`. Default `false`. */
+  readonly insecure?: boolean | undefined;
+}
+
+/** A server that `serveHttp` has started. */
+export interface HttpServer {
+  /** For example `http://127.0.0.1:7180`. */
+  readonly url: string;
+  /**
+   * Replaces the token for further requests, and the certificate for new connections. Throws `RAFT_INVALID_OPTION` and changes nothing if one of
+   * them is invalid, or if `tls` is given to a server that has started without it.
+   */
+  setCredentials(changes: Pick<HttpServerOptions, "token" | "tls">): void;
+  /** Stops listening, answers waiting polls at once, and finishes the other requests. Closes neither the client nor a lease. */
+  close(): Promise<void>;
+}
+
+const MAX_CONNECTIONS = 10_000;
+
+/** Maximum time in milliseconds for callers to read their last answers. */
+const LAST_ANSWERS_MS = 2000;
+
+const TIMEOUTS = {
+  // Load balancers keep idle connections for up to 60 seconds. They answer 502 if the server closes one first (nodejs/node#20256).
+  keepAliveTimeout: 75_000,
+  headersTimeout: REQUEST_WITHIN_MS,
+  // The handler answers a slow body first, with JSON.
+  requestTimeout: REQUEST_WITHIN_MS + 500,
+  connectionsCheckingInterval: 500,
+};
+
+const rules = { ...httpRules, listen: hostAndPort, tls: anything, insecure: trueOrFalse };
+
+/** Starts the server of `quorate http`. Rejects with `RAFT_INVALID_OPTION`, `RAFT_INSECURE` or `RAFT_ADDRESS_IN_USE`. */
+export async function serveHttp(client: KvClient, options: HttpServerOptions): Promise<HttpServer> {
+  checkOptions(options, rules, ["listen"]);
+  const { listen, tls, token, insecure = false } = options;
+  const address = parseAddress(listen);
+  if (!isLoopback(address.host) && !insecure && (tls === undefined || token === undefined)) {
+    const advice = "use TLS and a token (--https-cert, --https-key, --token-file), or --insecure";
+    throw rejection("RAFT_INSECURE", `other machines could use the store at ${listen}: ${advice}`);
+  }
+  const front = new Front(client, options);
+  const server = serverWith(tls).on("request", front.handle);
+  const { clients, web: size } = connectionLimits();
+  const strangers = new WaitingRoom({ clock: systemClock, size, timeoutMs: REQUEST_WITHIN_MS });
+  const admitted = new WeakSet<Socket>();
+  server.maxConnections = Math.min(MAX_CONNECTIONS, clients + size);
+  server.on("connection", (socket: Socket) => strangers.enter(socket));
+  server.on(tls === undefined ? "connection" : "secureConnection", (socket: Socket) =>
+    limitToOneRequest(socket, admitted),
+  );
+  front.onAdmitted = (socket) => {
+    if (!admitted.has(socket)) strangers.release(socket);
+    admitted.add(socket);
+  };
+  await once(server.listen({ ...address, backlog: BACKLOG }), "listening").catch((error: Error) => {
+    throw cannotListen(address, error);
+  });
+  // The server goes on if it cannot accept a connection.
+  server.on("error", () => undefined);
+  const { port } = server.address() as AddressInfo;
+  return {
+    url: `${tls === undefined ? "http" : "https"}://${formatAddress({ ...address, port })}`,
+    setCredentials(changes) {
+      checkOptions(changes, { token: rules.token, tls: rules.tls });
+      if (changes.tls !== undefined) {
+        if (!(server instanceof TlsServer))
+          throw rejection(
+            "RAFT_INVALID_OPTION",
+            "HTTPS cannot be introduced at run time: start again with it",
+          );
+        server.setSecureContext(checked(changes.tls));
+      }
+      if (changes.token !== undefined) front.setToken(changes.token);
+    },
+    async close() {
+      const limit = new Scope(systemClock);
+      server.close(() => limit.end());
+      await front.close();
+      strangers.clear();
+      await limit.endAfter(LAST_ANSWERS_MS).ended();
+      limit.dispose();
+      server.closeAllConnections();
+    },
+  };
+}
+
+function serverWith(tls: HttpServerOptions["tls"]): ReturnType<typeof createServer> {
+  return tls === undefined
+    ? createServer(TIMEOUTS)
+    : new TlsServer({ ...TIMEOUTS, ...checked(tls) });
+}
+
+function checked(tls: NonNullable<HttpServerOptions["tls"]>): typeof tls {
+  try {
+    const { cert, key } = tls;
+    if (!cert || !key) throw new TypeError("it needs cert and key");
+    createSecureContext({ cert, key });
+    return { cert, key };
+  } catch (error) {
+    throw rejection("RAFT_INVALID_OPTION", `tls cannot be used for HTTPS: ${messageOf(error)}`);
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Says which role may send each command of the store. Every role may send every query.
+ *
+ * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, fill them with keys, or release their locks.
+ * The leader cannot check that before the log: the entry that grants the lease may not be applied yet. So it puts the name of the application in
+ * front of the command, and the state machine compares it. An operator may use any lease. Its name is compared in the same way, so that the
+ * leader can log a release that it has forced with the commands of a holder.
+ *
+ * A client with a higher role gives it up for one command by putting the name `http` in front itself. The server for HTTP does so for its callers.
+ */
+
+import type { CommandRights, Privilege } from "../../raft/server/authorization.ts";
+import {
+  attributed,
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+  isFixed,
+  keysAndWritesIn,
+  leasesIn,
+  typeIn,
+} from "../protocol/commands.ts";
+import type { CommandType, Forced, KvCommand, KvResult } from "../protocol/commands.ts";
+import { OK } from "../protocol/results.ts";
+
+/** "holder": every role, but an application only for its own leases. Each command that can name a lease needs at least this. */
+const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "member">> = {
+  get: "anyone",
+  pack: "anyone",
+  delete: "anyone",
+  append: "anyone",
+  increment: "anyone",
+  call: "anyone",
+  enqueue: "anyone",
+  "job-pack": "anyone",
+  publish: "anyone",
+  subscribe: "anyone",
+  "configure-queue": "anyone",
+  "pause-queue": "anyone",
+  "empty-queue": "anyone",
+  "remove-queue": "anyone",
+  redrive: "anyone",
+  reschedule: "anyone",
+  "cancel-job": "anyone",
+  "delete-job": "anyone",
+  "delete-dead-letters": "anyone",
+  "set-schedule": "anyone",
+  "delete-schedule": "anyone",
+
+  put: "holder",
+  "compare-and-set": "holder",
+  transaction: "holder",
+  "grant-lease": "holder",
+  "renew-lease": "holder",
+  "end-lease": "holder",
+  acquire: "holder",
+  release: "holder",
+  work: "holder",
+  record: "holder",
+  report: "holder",
+  finish: "holder",
+  leave: "holder",
+
+  "revoke-lease": "operator",
+
+  format: "member",
+  tick: "member",
+  clock: "member",
+  attendance: "member",
+  effects: "member",
+};
+
+const senders: ReadonlyMap<string | undefined, string> = new Map(Object.entries(SENDERS));
+
+/** The commands that begin a lease, or take it, a lock or a worker away from its holder. */
+const NAMING_OPERATORS: ReadonlySet<string | undefined> = new Set<CommandType>([
+  "grant-lease",
+  "end-lease",
+  "release",
+  "leave",
+]);
+
+const OF_LEADER: Privilege = { role: "member", action: "send a command of the leader" };
+const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
+
+/** The name of the application that callers over HTTP are, unless the client of their server is an application itself. */
+const HTTP_APPLICATION = "http";
+
+const FOR_HTTP = attributed(new Uint8Array(), HTTP_APPLICATION);
+
+export const storeRights: CommandRights = {
+  privilegeOf(payload) {
+    const type = typeIn(withoutName(payload));
+    // A type that this build does not know needs no privilege, because the command is invalid on all members.
+    const sender = type === undefined ? "member" : senders.get(type);
+    if (sender !== "operator") return sender === "member" ? OF_LEADER : undefined;
+    const command = decodeCommand(payload, FORMAT_VERSION);
+    const details = command?.type === "revoke-lease" ? `: lease ${command.lease}` : "";
+    return { role: "operator", action: "force the release of a lease and its locks", details };
+  },
+  attributed(payload, { name, role }) {
+    // A command with the name `http` in front has no type here, so it keeps that name.
+    if (role === "operator")
+      return NAMING_OPERATORS.has(typeIn(payload)) ? attributed(payload, name, true) : payload;
+    const command = withoutName(payload);
+    return isOfHolder(command) ? attributed(command, name) : payload;
+  },
+  forcedIn(result) {
+    const { forcedLease } = result as Partial<Forced>;
+    if (forcedLease === undefined) return undefined;
+    const deed = `has forced a release with the lease of another client: lease ${forcedLease}`;
+    return { deed, result: OK };
+  },
+  missingIn: (result) => ((result as KvResult).status === "foreign" ? OF_OTHERS : undefined),
+};
+
+/** Encodes a command so that it can only use the leases of an application, whatever role the client has. */
+export function encodeAsApplication(command: KvCommand): Uint8Array {
+  const payload = encodeCommand(command);
+  const isForKeys = ["put", "compare-and-set", "transaction"].includes(command.type);
+  // Members of version 0.2.0 refuse a name in front of these, so they only get one if necessary.
+  const isNamed = isForKeys ? leasesIn(keysAndWritesIn(command)).length > 0 : isOfHolder(payload);
+  return isNamed ? attributed(payload, HTTP_APPLICATION) : payload;
+}
+
+/** A plain put names no lease. */
+function isOfHolder(payload: Uint8Array): boolean {
+  return !isFixed(payload) && senders.get(typeIn(payload)) === "holder";
+}
+
+/** Removes the name that `encodeAsApplication` puts in front of a command. Any other name stays, so that only a member may send it. */
+function withoutName(payload: Uint8Array): Uint8Array {
+  if (payload[0] !== FOR_HTTP[0] || FOR_HTTP.some((byte, at) => payload[at] !== byte))
+    return payload;
+  const command = payload.subarray(FOR_HTTP.length);
+  return isOfHolder(command) ? command : payload;
+}

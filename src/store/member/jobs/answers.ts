@@ -1,0 +1,165 @@
+/** Answers the queries for jobs. */
+
+import type { Table } from "../../../raft/interfaces/tables.ts";
+import { Wait } from "../../../raft/interfaces/waiting.ts";
+import type { Notifier } from "../../../raft/interfaces/waiting.ts";
+import type {
+  AnswerOfJobs,
+  ClaimedJob,
+  QueryForJobs,
+  QueueStatus,
+  Subscription,
+} from "../../protocol/jobs.ts";
+import type { Leases } from "../../state/leases.ts";
+import { lengthOfJob, MAX_ANSWER_LENGTH } from "../../state/jobs/dead-letters.ts";
+import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
+import { JobLookups } from "./lookups.ts";
+import type { JobsState } from "./lookups.ts";
+import { keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/records.ts";
+import type { JobRecords, Queue } from "../../state/jobs/records.ts";
+
+/** The queues that are subscribed to each topic. */
+type Subscribers = Table<readonly string[]>;
+
+export class JobAnswers {
+  readonly #records: JobRecords;
+  readonly #deadLetters: DeadLetters;
+  readonly #lookups: JobLookups;
+  readonly #subscribers: Subscribers;
+  readonly #notifier: Notifier;
+
+  /** `notifier` must learn of each worker that gets a job or is removed, and of each queue with a new dead letter. */
+  constructor(
+    state: JobsState & { readonly topics: Subscribers },
+    leases: Leases,
+    notifier: Notifier,
+  ) {
+    this.#records = state.records;
+    this.#deadLetters = state.deadLetters;
+    this.#lookups = new JobLookups(state, leases, notifier);
+    this.#subscribers = state.topics;
+    this.#notifier = notifier;
+  }
+
+  /** `timeOf` returns the cluster time of the last command in milliseconds. */
+  answer(
+    query: Exclude<QueryForJobs, QueryForJobs<"schedules">>,
+    timeOf: () => number,
+  ): AnswerOfJobs | Wait | Promise<AnswerOfJobs> {
+    switch (query.type) {
+      case "worker":
+        return this.newsFor(query);
+      case "dead-letters": {
+        const deaths = this.#records.queues.get(query.queue)?.deaths ?? 0;
+        if (query.wait && deaths <= query.after)
+          return this.#notifier.wait(subjectOfDeadLetters(query.queue));
+        return this.#deadLetters
+          .list(query, deaths)
+          .then((list) => ({ type: "dead-letters", ...list }));
+      }
+      case "subscriptions":
+        return this.#listSubscriptions(query);
+      case "queues":
+        return this.#listQueues(query).then((queues) => ({ type: "queues", queues }));
+      case "jobs":
+        return this.#lookups
+          .list(query)
+          .then((list) => ({ type: "jobs", ...list, time: timeOf() }));
+      case "job": {
+        const found = this.#lookups.find(query);
+        return found instanceof Wait ? found : { type: "job", ...found, time: timeOf() };
+      }
+    }
+  }
+
+  /** Returns the news for a worker, or waits for some. */
+  newsFor(query: QueryForJobs<"worker">): AnswerOfJobs | Wait {
+    const jobs = this.#claimedNow(query);
+    const { aborted = [], aborts = 0 } = this.#records.workers.get(keyOfWorker(query)) ?? {};
+    return jobs?.length === 0 && aborts <= (query.aborts ?? aborts)
+      ? this.#notifier.wait(keyOfWorker(query))
+      : { type: "worker", jobs, aborted, aborts };
+  }
+
+  /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */
+  #claimedNow(query: QueryForJobs<"worker">): readonly ClaimedJob[] | undefined {
+    const worker = this.#records.workers.get(keyOfWorker(query));
+    if (worker === undefined) return undefined;
+    const queue = this.#records.queues.get(worker.queue);
+    const claimed: ClaimedJob[] = [];
+    let length = 0;
+    for (const [at, claim] of worker.running.entries()) {
+      const job = claim > query.after ? this.#records.jobs.get(worker.jobs[at] ?? "") : undefined;
+      if (queue === undefined || job === undefined) continue;
+      length += lengthOfJob(job);
+      if (claimed.length > 0 && length > MAX_ANSWER_LENGTH) break;
+      const { id, data, key, attempt, progress, isUndoing } = job;
+      const { maxAttempts, timeoutMs } = limitsFor(queue, job);
+      claimed.push({
+        claim,
+        id,
+        data,
+        key,
+        attempt,
+        maxAttempts,
+        progress,
+        isUndoing,
+        timeoutMs,
+        identity: `${keyOfJob(queue.name, id)}\0${job.nonce ?? ""}`,
+      });
+    }
+    return claimed;
+  }
+
+  async #listSubscriptions({ after }: QueryForJobs<"subscriptions">): Promise<AnswerOfJobs> {
+    const subscriptions: Subscription[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    let length = 0;
+    for await (const [topic, queues] of this.#subscribers.range({ start })) {
+      for (const queue of queues) {
+        subscriptions.push({ topic, queue });
+        length += topic.length + queue.length;
+      }
+      if (subscriptions.length >= 1_000 || length >= MAX_ANSWER_LENGTH) break;
+    }
+    return { type: "subscriptions", subscriptions };
+  }
+
+  async #listQueues({
+    after,
+    limit,
+    queue: name,
+  }: QueryForJobs<"queues">): Promise<readonly QueueStatus[]> {
+    const queues: QueueStatus[] = [];
+    const start = after === undefined ? name : `${after}\0`;
+    const end = name === undefined ? undefined : `${name}\0`;
+    for await (const [, queue] of this.#records.queues.range({ start, end })) {
+      if (queues.length === limit) break;
+      queues.push(statusOf(queue));
+    }
+    return queues;
+  }
+}
+
+/** Returns the subject for the dead letters. It differs from those of workers and locks, which begin with a number. */
+export function subjectOfDeadLetters(queue: string): string {
+  return `dead/${queue}`;
+}
+
+function statusOf(queue: Readonly<Queue>): QueueStatus {
+  const { name, isPaused, waiting, delayed, running, dead, finished, undone, free } = queue;
+  const { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs } = queue;
+  const counts = { waiting, delayed, running, dead, finished, undone, freeWorkers: free.length };
+  const settings = { maxAttempts, baseMs, maxMs, maxRunning, rateLimit, timeoutMs };
+  const { keepJobs, keepBytes, keepMs } = queue;
+  return {
+    name,
+    isPaused,
+    workers: queue.workers,
+    ...counts,
+    ...settings,
+    keepJobs,
+    keepBytes,
+    keepMs,
+  };
+}

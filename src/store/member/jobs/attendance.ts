@@ -1,0 +1,123 @@
+/**
+ * The leader's knowledge of which workers ask for their jobs. Nothing of it is replicated.
+ *
+ * Only the leader sends claims to workers. So it knows which claims of its own term were never sent, and can take them back from a worker
+ * that has stopped asking. Claims of earlier terms count as sent.
+ */
+
+import { Wait } from "../../../raft/interfaces/waiting.ts";
+import type { Notifier } from "../../../raft/interfaces/waiting.ts";
+import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
+import type { KvCommand } from "../../protocol/commands.ts";
+import { MAX_ATTENDANCE } from "../../protocol/jobs.ts";
+import type { AnswerOfJobs, QueryForJobs } from "../../protocol/jobs.ts";
+import { keyOfWorker } from "../../state/jobs/records.ts";
+import type { JobRecords, Worker } from "../../state/jobs/records.ts";
+
+/** Time in milliseconds without a query after which a worker is away. A mistake costs two commands, and no attempt. */
+const AWAY_AFTER_MS = 500;
+
+/** Maximum number of workers that a term knows, and that a queue has. Each member keeps them in memory. */
+export const MAX_WORKERS = 100_000;
+
+/** The knowledge of this member about a worker in the present term. */
+interface Contact {
+  /** The highest claim that the worker may have received. */
+  sent: number;
+  /** A copy of the replicated value. */
+  isAway: boolean;
+  /** Whether a command takes back the claims after `sent`. They must not be sent any more. */
+  isWithheld: boolean;
+  /** Cluster time at which the leader first noticed that no query waits. */
+  missedSince: number | undefined;
+}
+
+export class Attendance {
+  readonly #records: JobRecords;
+  readonly #notifier: Notifier;
+  readonly #contacts = new Map<string, Contact>();
+  /** The highest term that this member has seen in a command or as the leader. */
+  #term = 0;
+  #isLeading = false;
+
+  constructor(records: JobRecords, notifier: Notifier) {
+    this.#records = records;
+    this.#notifier = notifier;
+  }
+
+  /** Must be called before each command. */
+  onTerm(term: number): void {
+    if (term <= this.#term) return;
+    this.#term = term;
+    this.reset();
+  }
+
+  /** Returns whether the leader may append this command. A worker that exists can always change its concurrency. */
+  hasRoomFor(command: KvCommand<"work">): boolean {
+    const { queues, workers } = this.#records;
+    const count = Math.max(this.#contacts.size, queues.get(command.queue)?.workers ?? 0);
+    return count < MAX_WORKERS || workers.get(keyOfWorker(command)) !== undefined;
+  }
+
+  /** Must be called when a snapshot replaces the state. Only followers do this. */
+  reset(): void {
+    this.#isLeading = false;
+    this.#contacts.clear();
+  }
+
+  /** Must be called before a worker gets a claim, and when it has changed. Without `worker`, it was removed. */
+  onWorker(workerKey: string, worker: Readonly<Worker> | undefined): void {
+    if (worker === undefined) return void this.#contacts.delete(workerKey);
+    const contact = this.#contactOf(workerKey, worker);
+    contact.isAway = worker.isAway;
+    if (worker.isAway) contact.isWithheld = false;
+  }
+
+  /** Decides whether a worker gets the answer that the state has for it. An answer without news makes it look for the leader. */
+  screen(query: QueryForJobs<"worker">, answer: AnswerOfJobs | Wait): AnswerOfJobs | Wait {
+    const workerKey = keyOfWorker(query);
+    const worker = this.#records.workers.get(workerKey);
+    if (worker === undefined) return answer;
+    if (!this.#isLeading) {
+      if (answer instanceof Wait && !worker.isAway) return answer;
+      if (answer instanceof Wait) answer.cancel();
+      return { type: "worker", jobs: [] };
+    }
+    const contact = this.#contactOf(workerKey, worker);
+    contact.missedSince = undefined;
+    if (answer instanceof Wait || answer.type !== "worker") return answer;
+    if (contact.isWithheld) return this.#notifier.wait(workerKey);
+    contact.sent = Math.max(contact.sent, answer.jobs?.at(-1)?.claim ?? 0);
+    return answer;
+  }
+
+  /** Notes that this member leads, and has applied the commands of all former leaders. */
+  onLeading(term: number): void {
+    this.onTerm(term);
+    this.#isLeading = true;
+  }
+
+  /** Returns the command for the workers that have gone away or are back, if there are any. */
+  commandDue({ time }: Pick<LedCluster, "time">): KvCommand<"attendance"> | undefined {
+    const workers = [];
+    for (const [workerKey, contact] of this.#contacts) {
+      if (workers.length === MAX_ATTENDANCE) break;
+      const isListening = this.#notifier.count(workerKey) > 0;
+      contact.missedSince = isListening ? undefined : (contact.missedSince ?? time);
+      const isMissed = time - (contact.missedSince ?? time) >= AWAY_AFTER_MS;
+      contact.isWithheld ||= isMissed && !contact.isAway;
+      if (!contact.isWithheld && !(contact.isAway && isListening)) continue;
+      const [lease = 0, request = 0] = workerKey.split("/").map(Number);
+      workers.push({ lease, request, awayAfter: contact.isWithheld ? contact.sent : undefined });
+    }
+    return workers.length === 0 ? undefined : { type: "attendance", workers };
+  }
+
+  #contactOf(workerKey: string, { claims, isAway }: Readonly<Worker>): Contact {
+    const known = this.#contacts.get(workerKey);
+    if (known !== undefined) return known;
+    const contact = { sent: claims, isAway, isWithheld: false, missedSince: undefined };
+    this.#contacts.set(workerKey, contact);
+    return contact;
+  }
+}

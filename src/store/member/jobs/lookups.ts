@@ -1,0 +1,142 @@
+/** Finds and lists jobs in all states: those that have not ended, dead letters, and those that have finished recently. */
+
+import type { Notifier, Wait } from "../../../raft/interfaces/waiting.ts";
+import type { AnswerOfJobs, DeadLetter, JobStatus, QueryForJobs } from "../../protocol/jobs.ts";
+import type { Leases } from "../../state/leases.ts";
+import { MAX_ANSWER_LENGTH } from "../../state/jobs/dead-letters.ts";
+import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
+import type { FinishedJobs } from "../../state/jobs/finished.ts";
+import { keyOfJob } from "../../state/jobs/records.ts";
+import type { Job, JobRecords } from "../../state/jobs/records.ts";
+
+/** The state that the answers show. */
+export interface JobsState {
+  readonly records: JobRecords;
+  readonly deadLetters: DeadLetters;
+  readonly finished: FinishedJobs;
+}
+
+type Found<Type> = Omit<Extract<AnswerOfJobs, { readonly type: Type }>, "type" | "time">;
+
+/** A job, and the value of `after` that continues a list with the next one. */
+type Listed = readonly [job: JobStatus, cursor: string];
+
+/** Maximum number of jobs that a query reads, including those in other states, and the maximum total length of their texts. */
+const MAX_READ = { jobs: 1_000, length: 4 * MAX_ANSWER_LENGTH };
+
+export class JobLookups {
+  readonly #state: JobsState;
+  readonly #leases: Leases;
+  readonly #notifier: Notifier;
+
+  /** `notifier` must learn the key of each job that ends. */
+  constructor(state: JobsState, leases: Leases, notifier: Notifier) {
+    this.#state = state;
+    this.#leases = leases;
+    this.#notifier = notifier;
+  }
+
+  find({ queue, id, since }: QueryForJobs<"job">): Wait | Found<"job"> {
+    const jobKey = keyOfJob(queue, id);
+    const live = this.#state.records.jobs.get(jobKey);
+    if (live !== undefined && since === undefined) {
+      // A successor gets its index when the job before it ends.
+      const latest = live.index + (live.hasSuccessor ? 1 : 0);
+      return { job: this.#statusOf(live), since: latest };
+    }
+    const finished = this.#state.finished.latest(queue, id);
+    // A successor is cancelled together with the job before it.
+    const isLast = live === undefined && finished?.state !== "done";
+    if (finished !== undefined && (finished.index >= (since ?? 0) || isLast))
+      return { job: finished, since: undefined };
+    if (live !== undefined) return this.#notifier.wait(jobKey);
+    const letter = this.#state.deadLetters.latest(queue, id);
+    return { job: letter && statusOfLetter(letter), since: undefined };
+  }
+
+  async list(query: QueryForJobs<"jobs">): Promise<Found<"jobs">> {
+    const jobs: JobStatus[] = [];
+    let [read, length] = [0, 0];
+    let next: string | undefined;
+    for await (const [job, cursor] of this.#candidates(query)) {
+      const isFull = jobs.length === query.limit || read === MAX_READ.jobs;
+      if (isFull || length > MAX_READ.length) return { jobs, next };
+      if (query.state === undefined || job.state === query.state) jobs.push(job);
+      read += 1;
+      length += lengthOfStatus(job);
+      next = cursor;
+    }
+    return { jobs, next: undefined };
+  }
+
+  #candidates(query: QueryForJobs<"jobs">): AsyncIterable<Listed> | Iterable<Listed> {
+    const { queue, state, after } = query;
+    if (state === "dead") return this.#letters(queue, positionIn(after) ?? 0);
+    if (state === "done" || state === "undone" || state === "cancelled")
+      return this.#finished(queue, positionIn(after));
+    const isEmpty = state !== undefined && this.#state.records.queues.get(queue)?.[state] === 0;
+    return isEmpty ? [] : this.#live(queue, after);
+  }
+
+  async *#live(queue: string, after: string | undefined): AsyncGenerator<Listed> {
+    const start = after === undefined ? `${queue}\0` : `${keyOfJob(queue, after)}\0`;
+    for await (const [, job] of this.#state.records.jobs.range({ start, end: `${queue}\x01` }))
+      yield [this.#statusOf(job), job.id];
+  }
+
+  async *#letters(queue: string, after: number): AsyncGenerator<Listed> {
+    for await (const [position, letter] of this.#state.deadLetters.after(queue, after))
+      yield [{ ...statusOfLetter(letter), isSuperseded: letter.isSuperseded }, String(position)];
+  }
+
+  /** Reads all candidates at once, because their pages change with each command. */
+  #finished(queue: string, before: number | undefined): readonly Listed[] {
+    const found: Listed[] = [];
+    let length = 0;
+    for (const job of this.#state.finished.newest(queue, before)) {
+      // `list` needs one more than it reads, to know that the list continues.
+      const count = found.push([job, String(job.position)]);
+      if (count > MAX_READ.jobs || length > MAX_READ.length) break;
+      length += lengthOfStatus(job);
+    }
+    return found;
+  }
+
+  #statusOf(job: Readonly<Job>): JobStatus {
+    const { id, data, state, time, at, key, group, priority, attempt, worker, report, error } = job;
+    const isWaiting = state === "ready" || state === "blocked";
+    const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
+    const { host, process, epoch } = lease ?? {};
+    const times = { time, at, addedAt: job.addedAt, epoch };
+    const rest = { key, group, priority, attempt, report, error, host, process };
+    return { id, state: isWaiting ? "waiting" : state, data, ...times, ...rest };
+  }
+}
+
+function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
+  const { id, data, key, group, priority, attempt, report, reason: error, diedAt } = letter;
+  return {
+    id,
+    state: "dead",
+    data,
+    key,
+    group,
+    priority,
+    attempt,
+    report,
+    error,
+    time: 0,
+    epoch: diedAt,
+  };
+}
+
+function lengthOfStatus(job: JobStatus): number {
+  const { id, data, key, group, report, result, resultProblem, error } = job;
+  const texts = [id, data, key, group, report, result, resultProblem, error];
+  return texts.reduce((sum, text = "") => sum + text.length, 0);
+}
+
+function positionIn(cursor: string | undefined): number | undefined {
+  const position = Number.parseInt(cursor ?? "", 10);
+  return Number.isSafeInteger(position) && position >= 0 ? position : undefined;
+}

@@ -1,0 +1,119 @@
+/** The leader's half of schedules: it finds out with its time zones which occurrences are due. Nothing of it is replicated. */
+
+import { Cron } from "../../protocol/cron.ts";
+import type { ClockCommand, ScheduleStep } from "../../protocol/schedules.ts";
+import { MINUTE } from "../../state/jobs/schedules.ts";
+import type { Schedule, Schedules } from "../../state/jobs/schedules.ts";
+
+/** Maximum number of schedules that the leader checks at a time. It can do nothing else meanwhile, so this must not take long. */
+const MAX_CHECKS = 100;
+
+/** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
+const MIN_CATCH_UP_MS = MINUTE;
+
+/** If the clocks are set back by more than this, a schedule repeats occurrences instead of waiting. */
+const MAX_SETBACK_MS = 60 * MINUTE;
+
+/** The agreed time can go back by so much if another clock begins to count. */
+const CLOCK_NOISE_MS = 2_000;
+
+export class Scheduler {
+  readonly #schedules: Pick<Schedules, "get">;
+  /** For each schedule, the wall time at which the leader must look at it. */
+  readonly #checkAt = new Map<string, number>();
+  /** The schedules that the leader will check although they are not due. */
+  #checks: Iterator<string> = this.#checkAt.keys();
+  /** The latest wall time that this member has seen, until the clocks are set back. */
+  #latestTime = 0;
+
+  constructor(schedules: Pick<Schedules, "get">) {
+    this.#schedules = schedules;
+  }
+
+  /** Must be called before the schedules are loaded. */
+  reset(): void {
+    this.#checkAt.clear();
+  }
+
+  onChange(name: string, checkAt: number | undefined): void {
+    if (checkAt === undefined) this.#checkAt.delete(name);
+    else this.#checkAt.set(name, checkAt);
+  }
+
+  /** Notes a time on which the members have agreed. */
+  onTime(time: number): void {
+    this.#latestTime = Math.max(this.#latestTime, time);
+  }
+
+  /** Returns the command that the leader should propose now, if there is one. `time` is the agreed wall time. */
+  commandDue(time: number, nextAppointment: number): ClockCommand | undefined {
+    if (time < this.#latestTime - CLOCK_NOISE_MS) {
+      for (const name of this.#checkAt.keys()) this.#checkAt.set(name, 0);
+      this.#latestTime = time;
+    }
+    this.onTime(time);
+    const steps = this.#stepsDue(time);
+    if (steps.length > 0) return { type: "clock", time, steps };
+    return time < nextAppointment ? undefined : { type: "clock", time, steps: undefined };
+  }
+
+  #stepsDue(now: number): readonly ScheduleStep[] {
+    // One other schedule is checked each time. So all recover if the clocks of a time zone change on another day
+    // than they would have according to an older version of Node.
+    const checked = this.#checks.next();
+    if (checked.done === true) this.#checks = this.#checkAt.keys();
+    const steps: ScheduleStep[] = [];
+    let checks = 0;
+    for (const [name, checkAt] of this.#checkAt) {
+      if (checkAt > now && name !== checked.value) continue;
+      if (checks === MAX_CHECKS) break;
+      checks += 1;
+      const schedule = this.#schedules.get(name);
+      const step = schedule && stepOf(schedule, now);
+      const { next = 0 } = schedule ?? {};
+      if (step === undefined) this.#checkAt.set(name, next > now ? next : now + MINUTE);
+      else steps.push(step);
+    }
+    return steps;
+  }
+}
+
+/** Returns what must happen to a schedule now: it is due, or its next occurrence must be computed. */
+function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
+  const { name, revision, catchUpMs, last = 0, next: expected = Infinity } = schedule;
+  const begin = isPast(schedule, now) ? last : 0;
+  // No occurrence before the expected one was missed.
+  const missedSince = Math.min(now, expected - 1);
+  const oldest = now - Math.max(catchUpMs, MIN_CATCH_UP_MS);
+  try {
+    const cron = occurrencesOf(schedule);
+    const occurrence = cron.latest(Math.max(begin, missedSince, oldest - 1), now);
+    const missed = cron.latest(Math.max(begin, missedSince), (occurrence ?? now + 1) - 1);
+    const hasRun = (time: number): boolean => time === last || time === schedule.highest;
+    let next = cron.next(Math.max(begin, now));
+    while (hasRun(next)) next = cron.next(next);
+    if (occurrence !== undefined && !hasRun(occurrence))
+      return { name, revision, occurrence, next, missed };
+    return next === schedule.next ? undefined : { name, revision, next, missed };
+  } catch {
+    // This version of Node does not know the time zone. The schedule waits for another leader.
+    return undefined;
+  }
+}
+
+/**
+ * Returns whether the occurrences up to `last` are over. If the clocks were set back, they are over only if the schedule has gone through
+ * them. A clock that was ahead for a moment has jumped over them.
+ */
+function isPast({ last = 0, since = last }: Schedule, now: number): boolean {
+  return now >= since - CLOCK_NOISE_MS && now >= last - MAX_SETBACK_MS;
+}
+
+function occurrencesOf({ cron = "", timeZone, everyMs }: Schedule): Pick<Cron, "next" | "latest"> {
+  if (everyMs === undefined) return new Cron(cron, timeZone);
+  const latestAt = (time: number): number => time - (time % everyMs);
+  return {
+    next: (after) => latestAt(after) + everyMs,
+    latest: (after, until) => (latestAt(until) > after ? latestAt(until) : undefined),
+  };
+}

@@ -1,0 +1,109 @@
+/** Warnings about queues that are about to stop, or that no worker uses. They are not replicated, and only the leader logs them. */
+
+import { format } from "../../../raft/util/check-options.ts";
+import { MAX_WAITING } from "../../protocol/job-operations.ts";
+import { MAX_DEAD_LETTERS } from "../../protocol/jobs.ts";
+import type { JobRecords, Queue } from "../../state/jobs/records.ts";
+
+/** The parts of a limit at which the leader warns. */
+const LEVELS = [0.5, 0.9, 1];
+
+const CHECK_MS = 10_000;
+const WITHOUT_WORKER_MS = 300_000;
+
+/** Time after which a warning is repeated, unless the next level is reached before. */
+const REPEAT_MS = 3_600_000;
+
+/** Maximum number of queues that one check warns about. The others follow with the next checks. */
+const MAX_QUEUES = 10;
+
+/** Maximum number of queues that are observed, because their names are in memory. */
+const MAX_CONCERNS = 5000;
+
+/** The observations of this member about a queue. Times are cluster time in milliseconds. */
+interface Concern {
+  /** Since when jobs have been waiting without a worker. */
+  aloneSince?: number | undefined;
+  /** The time and the severity of the last warning. */
+  warned?: { readonly time: number; readonly severity: number };
+}
+
+export class QueueWarnings {
+  readonly #queues: JobRecords["queues"];
+  /** Has only queues that may need a warning, so that a check does not read all of them. */
+  readonly #concerns = new Map<string, Concern>();
+  #checkedAt = -Infinity;
+
+  constructor(queues: JobRecords["queues"]) {
+    this.#queues = queues;
+  }
+
+  /** Must be called after the tables were opened or restored. */
+  async load(): Promise<void> {
+    this.#concerns.clear();
+    for await (const [name, queue] of this.#queues.range({})) this.onChange(name, queue);
+  }
+
+  /** Must be called after each change of a queue, and after its removal. */
+  onChange(name: string, queue: Readonly<Queue> | undefined): void {
+    if (queue === undefined || (!isAlone(queue) && severityOf(queue) === 0))
+      this.#concerns.delete(name);
+    else if (this.#concerns.size < MAX_CONCERNS && !this.#concerns.has(name))
+      this.#concerns.set(name, {});
+  }
+
+  /** Returns the lines that the leader should log at this cluster time. */
+  due(time: number): readonly string[] {
+    if (time < this.#checkedAt + CHECK_MS) return [];
+    this.#checkedAt = time;
+    const lines: string[] = [];
+    for (const [name, concern] of this.#concerns) {
+      const queue = this.#queues.get(name);
+      if (queue === undefined || lines.length === MAX_QUEUES) continue;
+      concern.aloneSince = isAlone(queue) ? (concern.aloneSince ?? time) : undefined;
+      const isForgotten = time - (concern.aloneSince ?? time) >= WITHOUT_WORKER_MS;
+      const severity = severityOf(queue) + Number(isForgotten);
+      const { warned } = concern;
+      const known = warned !== undefined && time < warned.time + REPEAT_MS ? warned.severity : 0;
+      if (severity <= known) continue;
+      concern.warned = { time, severity };
+      lines.push(`the queue ${format(name)} ${problemsOf(queue, isForgotten).join(". It ")}`);
+    }
+    return lines;
+  }
+}
+
+function isAlone({ workers, waiting, isPaused }: Readonly<Queue>): boolean {
+  return workers === 0 && waiting > 0 && !isPaused;
+}
+
+function severityOf({ waiting, delayed, dead }: Readonly<Queue>): number {
+  return levelOf((waiting + delayed) / MAX_WAITING) + levelOf(dead / MAX_DEAD_LETTERS);
+}
+
+function levelOf(part: number): number {
+  let reached = 0;
+  for (const level of LEVELS) if (part >= level) reached += 1;
+  return reached;
+}
+
+function problemsOf(queue: Readonly<Queue>, isForgotten: boolean): readonly string[] {
+  const { waiting, delayed, dead } = queue;
+  const problems: string[] = [];
+  if (levelOf((waiting + delayed) / MAX_WAITING) > 0) {
+    const limit = `From ${MAX_WAITING} on, it refuses jobs, and its topics refuse all messages`;
+    const advice = 'start more workers, or use "quorate jobs empty"';
+    problems.push(`has ${waiting + delayed} waiting and delayed jobs. ${limit}: ${advice}`);
+  }
+  if (levelOf(dead / MAX_DEAD_LETTERS) > 0) {
+    const advice = 'use "quorate jobs redrive" or "quorate jobs delete-dead"';
+    problems.push(
+      `has ${dead} dead letters. From ${MAX_DEAD_LETTERS} on, it starts no jobs: ${advice}`,
+    );
+  }
+  if (isForgotten) {
+    const advice = 'start a worker, or use "quorate jobs remove" if the queue is no longer needed';
+    problems.push(`has had waiting jobs but no worker for at least 5 minutes: ${advice}`);
+  }
+  return problems;
+}

@@ -1,0 +1,149 @@
+/** Combines the key-value store and its client server into the options that a `RaftNode` needs. */
+
+import { arrayOf } from "../../raft/codec/rules.ts";
+import { rejection } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
+import type { Tables } from "../../raft/interfaces/tables.ts";
+import { encodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import type { RemoteStatus } from "../../raft/protocol/status.ts";
+import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
+import type { MachineWithClients, ServerOptions } from "../../raft/server/with-clients.ts";
+import { memoryTables } from "../../raft/tables/memory.ts";
+import {
+  anyFunction,
+  checkOptions,
+  duplicatesIn,
+  integer,
+  spreadGroup,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import { KvMachine } from "./state-machine.ts";
+import { canWait, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
+import type { KvResult } from "../protocol/commands.ts";
+import type { KvQuery } from "../protocol/keys.ts";
+import { AGAIN } from "../protocol/machine-calls.ts";
+import { machineRule } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/machines.ts";
+import { unpackQuery } from "../protocol/queries.ts";
+import type { KvAnswer } from "../protocol/results.ts";
+import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
+import { storeRights } from "./command-roles.ts";
+import { CommandRunner } from "./machines/command-runner.ts";
+import { QueryRunner } from "./machines/query-runner.ts";
+import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
+import type { RunCommands } from "./machines/time-limit.ts";
+
+/** Options for `kvStore`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
+export interface KvStoreOptions extends ServerOptions {
+  /**
+   * The tables for the data: `levelTables(folder)` of `quorate/tables`, or by default in memory. Members of one cluster can
+   * differ in this.
+   */
+  readonly tables?: Tables | undefined;
+  /** The results of `defineMachine` that this member can run. Members can differ in this, for example during a deployment. */
+  readonly machines?: readonly Machine[] | undefined;
+  /**
+   * Time in milliseconds after which a command or a query of a machine is interrupted, up to 60,000. Default 200. The member does nothing else
+   * in this time, so keep it below half of `electionTimeoutMs`.
+   */
+  readonly commandTimeoutMs?: number | undefined;
+  /**
+   * Bytes of memory in which this member keeps the latest changes of keys, from 1 MiB to 1 GiB. Default 8 MiB. A change takes 15 bytes more than
+   * its key and its value. A watch or a cache that falls further behind gets the state again.
+   */
+  readonly watchHistoryBytes?: number | undefined;
+  /**
+   * Wraps the commands and queries of a turn. By default they run with the `timeout` of `node:vm`. Tests replace the clock with it.
+   *
+   * @internal
+   */
+  readonly runCommands?: RunCommands | undefined;
+}
+
+const rules = {
+  ...serverRules,
+  machines: arrayOf(machineRule),
+  commandTimeoutMs: integer(1, 60_000),
+  watchHistoryBytes: integer(2 ** 20, 2 ** 30),
+  runCommands: anyFunction,
+};
+
+/** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. */
+export interface KvStore extends MachineWithClients<KvResult, KvQuery, KvAnswer> {
+  readonly whileLeading: LeaderTask;
+}
+
+/**
+ * Creates an empty store for one node. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * const node = await RaftNode.start({ ...options, ...kvStore() });
+ * ```
+ */
+export function kvStore(options: KvStoreOptions = {}): KvStore {
+  return storeOfBuild(FORMAT_VERSION, options);
+}
+
+/** Like `kvStore`, for a build that supports the format versions up to `formatVersion`. Tests create other builds with it. */
+export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}): KvStore {
+  checkOptions(options, rules);
+  const {
+    machines = [],
+    commandTimeoutMs = 200,
+    runCommands = runWithTimeLimit,
+    watchHistoryBytes,
+    ...server
+  } = options;
+  const { tables = memoryTables(), clock = systemClock } = server;
+  const byName = new Map(machines.map((each) => [each.name, each]));
+  throwIfInvalid(
+    duplicatesIn(
+      "machines",
+      [...new Set(machines)].map(({ name }) => name),
+    ),
+  );
+  const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
+  const machine = new KvMachine(tables, { formatVersion, clock, watchHistoryBytes });
+  const { stateMachine, onClient } = withHooks(
+    machine,
+    { ...server, tables },
+    {
+      canWait,
+      isProvisional: (result) => result === AGAIN,
+      applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
+      serverOf(host) {
+        const runner = { host, machines: byName, clock, timeLimit };
+        const queries = new QueryRunner(runner);
+        return {
+          rights: storeRights,
+          errorIn: (result) =>
+            (result as KvResult).status === "excessive"
+              ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)
+              : undefined,
+          rewriter: new CommandRunner(runner),
+          parseQuery(value, reader) {
+            const query = unpackQuery(value);
+            if (query.type === "worker" && !host.isLeader) throw notLeading(host.status());
+            return query.type === "call" ? queries.queryFor(query, reader) : query;
+          },
+        };
+      },
+    },
+  );
+  return spreadGroup<KvStore>("kvStore", {
+    // `quorate/kv` only exports the queries for keys.
+    stateMachine: stateMachine as KvStore["stateMachine"],
+    onClient,
+    whileLeading: (cluster) => {
+      machine.onLeading(cluster.term);
+      const command = machine.commandDue(cluster);
+      if (command === undefined) return undefined;
+      return encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
+    },
+  });
+}
+
+function notLeading({ leaderHint: leader }: Pick<RemoteStatus, "leaderHint">): Error {
+  return rejection("RAFT_NOT_LEADER", "only the leader sends jobs to workers", { leader });
+}

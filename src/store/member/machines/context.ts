@@ -1,0 +1,15 @@
+/** The things that the runners of commands and of queries need. */
+
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import type { ClientHost } from "../../../raft/server/server.ts";
+import type { StoreQuery } from "../state-machine.ts";
+import type { Machine } from "../../protocol/machines.ts";
+import type { TimeLimit } from "./time-limit.ts";
+
+export interface Runner {
+  readonly host: ClientHost<StoreQuery>;
+  /** The machines of this member, by name. */
+  readonly machines: ReadonlyMap<string, Machine>;
+  readonly clock: Clock;
+  readonly timeLimit: TimeLimit;
+}

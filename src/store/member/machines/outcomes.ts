@@ -1,0 +1,106 @@
+/** Converts the result or the exception of a command or a query to plain data. */
+
+import { rejection } from "../../../raft/errors.ts";
+import type { RaftError } from "../../../raft/errors.ts";
+import { format, isObject } from "../../../raft/util/check-options.ts";
+import type { CallOutcome } from "../../protocol/machine-calls.ts";
+import type { Machine } from "../../protocol/machines.ts";
+import { fromStored, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
+import type { StoredValue } from "../../protocol/values.ts";
+import type { Allowance } from "./allowance.ts";
+
+/** Maximum length of the message of an error, and of its fields together. */
+const MAX_ERROR_LENGTH = 16_384;
+
+/** The client sets these properties of an error itself. */
+const NOT_FIELDS = new Set(["name", "message", "stack", "outcome"]);
+
+/** The call of a command or a query. */
+export interface Target {
+  readonly machine: string;
+  readonly name: string;
+  readonly arguments: readonly (StoredValue | undefined)[];
+}
+
+/** Returns whether the member has the code of this call. */
+export function isKnown(
+  machine: Machine | undefined,
+  kind: "commands" | "queries",
+  { name }: Target,
+): machine is Machine {
+  return machine !== undefined && Object.hasOwn(machine[kind], name);
+}
+
+/** Returns the error for a call whose code the leader does not have. */
+export function unknownError(target: Target, hasMachine: boolean, leader: string): RaftError {
+  const { machine, name } = target;
+  const text = hasMachine
+    ? `does not know ${machine}.${name}: it runs another version of the machine`
+    : `does not know the machine ${format(machine)}: start all members with it in the option machines`;
+  return rejection("RAFT_INVALID_COMMAND", `the leader ${leader} ${text}`);
+}
+
+/** Calls a function of a machine with copies of the arguments. */
+export function invoke(
+  all: Machine["commands"],
+  target: Target,
+  context: object,
+  allowance: Pick<Allowance, "take">,
+): unknown {
+  for (const each of target.arguments) allowance.take(each);
+  const given = target.arguments.map((each) => (each === undefined ? each : fromStored(each)));
+  return all[target.name]?.(context as never, ...(given as never[]));
+}
+
+/** Throws `RAFT_INVALID_COMMAND` if the result is not plain data. */
+export function returned(label: string, result: unknown): CallOutcome {
+  if (result === undefined) return { type: "returned" };
+  return { type: "returned", value: orInvalid(() => toStored(result), `the result of ${label}: `) };
+}
+
+/** Accepts anything, also an object whose getters throw. Leaves out fields that are too large or not plain data. */
+export function thrown(error: unknown): CallOutcome {
+  const property = (name: string): string | undefined =>
+    attempt(() => {
+      const value = isObject(error) ? error[name] : undefined;
+      return typeof value === "string" ? value : undefined;
+    });
+  const message =
+    property("message") ?? attempt(() => (typeof error === "string" ? error : format(error)));
+  const fields: [string, unknown][] = [];
+  let room = MAX_ERROR_LENGTH;
+  for (const name of attempt(() => (isObject(error) ? Object.keys(error) : [])) ?? []) {
+    const stored = attempt(() => toStored(Reflect.get(error as object, name)));
+    if (stored === undefined || NOT_FIELDS.has(name) || name.length + lengthOf(stored) > room)
+      continue;
+    room -= name.length + lengthOf(stored);
+    fields.push([name, fromStored(stored)]);
+  }
+  return {
+    type: "thrown",
+    name: shortened(property("name") ?? "Error"),
+    message: shortened(message ?? ""),
+    fields: fields.length === 0 ? undefined : attempt(() => toStored(Object.fromEntries(fields))),
+  };
+}
+
+/** Returns a line for the log if the error is probably a bug. The stack of the caller's error does not show the code of the machine. */
+export function bugIn(label: string, error: unknown): string | undefined {
+  return attempt(() => {
+    const isBug = [TypeError, RangeError, ReferenceError].some((type) => error instanceof type);
+    const lines = isBug ? String((error as Error).stack).split(/\n\s*/, 3) : undefined;
+    return lines && `${label} has thrown ${shortened(lines.join(" "))}`;
+  });
+}
+
+function shortened(text: string): string {
+  return text.slice(0, MAX_ERROR_LENGTH).toWellFormed();
+}
+
+function attempt<Value>(get: () => Value): Value | undefined {
+  try {
+    return get();
+  } catch {
+    return undefined;
+  }
+}

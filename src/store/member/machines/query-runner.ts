@@ -1,0 +1,257 @@
+/** Runs the queries of machines, on any member. Each one reads a view of the keys, so it sees one log index while later commands are applied. */
+
+import { rejection } from "../../../raft/errors.ts";
+import type { Timer } from "../../../raft/interfaces/clock.ts";
+import { repeated } from "../../../raft/interfaces/waiting.ts";
+import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import type { Reader } from "../../../raft/server/server.ts";
+import { checkOptions } from "../../../raft/util/check-options.ts";
+import { isPromise } from "../../../raft/util/promises.ts";
+import type { VisitQuery } from "../state-machine.ts";
+import { MAX_SCANS } from "../scans.ts";
+import type { View } from "../views.ts";
+import { rangeQuery } from "../../protocol/keys.ts";
+import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
+import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
+import type { Machine, QueryTable, TableRangeOptions } from "../../protocol/machines.ts";
+import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
+import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../../protocol/values.ts";
+import type { StoredValue } from "../../protocol/values.ts";
+import { Allowance } from "./allowance.ts";
+import type { Runner } from "./context.ts";
+import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
+import type { Target } from "./outcomes.ts";
+import type { Task } from "./time-limit.ts";
+
+/** Maximum duration of an `async` query in milliseconds. */
+const MAX_QUERY_MS = 5000;
+
+/** A query looks at the time of the event loop after so many reads. Short queries are never blamed for the time that others take. */
+const READS_PER_CHECK = 1024;
+
+/** Maximum total length of all that the running queries have read. Beyond it, only the first of them goes on, and clients repeat the others. */
+const MAX_LENGTH_OF_ALL = MAX_TOUCHED_LENGTH;
+
+const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
+
+interface Query extends Task {
+  allowance: Allowance;
+  /** Whether other queries have left no room for this one. */
+  isCrowded?: boolean;
+  readonly machine: Machine;
+  readonly target: Target;
+  readonly view: View;
+  readonly end: (outcome: CallOutcome) => void;
+  hasEnded: boolean;
+  /** Ends an `async` query that takes too long. */
+  timer?: Timer;
+}
+
+export class QueryRunner {
+  readonly #runner: Runner;
+  #waiting: Query[] = [];
+  /** The queries that have read something and have not ended, and the total length of it. */
+  readonly #readers = new Set<Query>();
+  #length = 0;
+  /** Number of ranges that are being read, and the functions that start further ones. */
+  #scans = 0;
+  readonly #nextScans = new Set<() => void>();
+
+  constructor(runner: Runner) {
+    this.#runner = runner;
+  }
+
+  /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
+  queryFor(target: Target, reader: Reader): VisitQuery {
+    const machine = this.#runner.machines.get(target.machine);
+    if (isKnown(machine, "queries", target))
+      return {
+        type: "visit",
+        start: `${machine.name}/`,
+        end: endOfPrefix(`${machine.name}/`),
+        visit: (_, views) => this.#ask(machine, target, views.open(machine.name), reader),
+      };
+    const { id, role, leaderHint: leader } = this.#runner.host.status();
+    if (role === "leader") throw unknownError(target, machine !== undefined, id);
+    const text = `this member does not know ${target.machine}.${target.name}`;
+    throw rejection("RAFT_NOT_LEADER", text, { leader });
+  }
+
+  async #ask(
+    machine: Machine,
+    target: Target,
+    view: View,
+    reader: Reader,
+  ): Promise<CallAnswer | Wait> {
+    const label = `${target.machine}.${target.name}`;
+    const outcome = await new Promise<CallOutcome | undefined>((resolve) => {
+      const end = (value: CallOutcome): void => {
+        query.hasEnded = true;
+        this.#release(query);
+        query.timer?.cancel();
+        reader.onGone.delete(abandon);
+        resolve(query.isCrowded === true ? undefined : value);
+      };
+      const abandon = (): void => end(thrown(rejection("RAFT_ABORTED", "the client has gone")));
+      const allowance = new Allowance(label);
+      const query: Query = {
+        machine,
+        target,
+        view,
+        label,
+        allowance,
+        end,
+        wasSlow: false,
+        hasEnded: false,
+      };
+      if (reader.hasGone) return abandon();
+      reader.onGone.add(abandon);
+      if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#turn());
+    });
+    view.close();
+    if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
+    if (outcome === undefined) throw CROWDED;
+    if (!view.isOutdated) return { type: "call", outcome };
+    return repeated();
+  }
+
+  #turn(): void {
+    const { clock, host, timeLimit } = this.#runner;
+    this.#waiting = this.#waiting.filter(({ hasEnded }) => !hasEnded);
+    if (this.#waiting.length === 0) return;
+    if (timeLimit.isResting) return timeLimit.defer(() => this.#turn());
+    const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
+    const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
+    const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
+    if (this.#waiting.length > 0) timeLimit.defer(() => this.#turn());
+    for (const [at, query] of started.entries()) {
+      const { label, end } = query;
+      const result = results[at] ?? thrown(timeLimit.error(label));
+      if (!isPromise(result)) {
+        end(result);
+        continue;
+      }
+      query.timer = clock.setTimer(MAX_QUERY_MS, () =>
+        end(thrown(rejection("RAFT_QUERY_FAILED", `${label} took more than ${MAX_QUERY_MS} ms`))),
+      );
+      void result.then(end);
+    }
+  }
+
+  #run(query: Query): CallOutcome | Promise<CallOutcome> {
+    const { machine, target, label } = query;
+    const failed = (error: unknown): CallOutcome => {
+      const bug = bugIn(label, error);
+      if (bug !== undefined) this.#runner.clock.soon(() => this.#runner.host.logger.warn(bug));
+      return thrown(error);
+    };
+    const context: Record<string, unknown> = {};
+    for (const name of Object.keys(machine.tables))
+      context[name] = this.#tableOf(prefixOfTable(machine, name), query);
+    try {
+      // The query may have run before, until it was interrupted.
+      this.#release(query);
+      const result = invoke(machine.queries, target, context, {
+        take: (value) => this.#take(query, value),
+      });
+      if (!isPromise(result)) {
+        this.#release(query);
+        return returned(label, result);
+      }
+      return Promise.resolve(result)
+        .then((value) => returned(label, value))
+        .catch(failed);
+    } catch (error) {
+      return failed(error);
+    }
+  }
+
+  /** Counts a value that a query has got. Throws if the query, or all queries together, have got too much. */
+  #take(query: Query, value: StoredValue | undefined, key?: string): void {
+    const { allowance } = query;
+    const before = allowance.length;
+    if (query.hasEnded) throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended`);
+    try {
+      allowance.take(value, key);
+    } finally {
+      this.#readers.add(query);
+      this.#length += allowance.length - before;
+    }
+    query.isCrowded ||=
+      this.#length > MAX_LENGTH_OF_ALL && this.#readers.values().next().value !== query;
+    if (query.isCrowded) throw CROWDED;
+  }
+
+  #release(query: Query): void {
+    if (!this.#readers.delete(query)) return;
+    this.#length -= query.allowance.length;
+    query.allowance = new Allowance(query.label);
+  }
+
+  /** Calls `scan` when few others are running. */
+  async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
+    // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
+    await Promise.resolve();
+    if (this.#scans < MAX_SCANS) this.#scans += 1;
+    else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
+    try {
+      return await scan();
+    } finally {
+      const [next] = this.#nextScans;
+      if (next === undefined) this.#scans -= 1;
+      else if (this.#nextScans.delete(next)) next();
+    }
+  }
+
+  #tableOf(prefix: string, query: Query): QueryTable<unknown> {
+    const { clock, timeLimit } = this.#runner;
+    const deadline = clock.now() + MAX_QUERY_MS;
+    let reads = 0;
+    const view = (): View => {
+      timeLimit.check();
+      reads += 1;
+      // No timer would end a loop that only awaits reads from memory.
+      if (reads % READS_PER_CHECK === 0) timeLimit.checkAsync(query.label);
+      if (!query.hasEnded && clock.now() <= deadline) return query.view;
+      throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended, or took too long`);
+    };
+    const range: QueryTable<unknown>["range"] = async (options = {}) => {
+      const [open, keys] = [view(), rangeIn(prefix, options)];
+      const take = (value: StoredValue, key: string): void => this.#take(query, value, key);
+      const entries = await this.#inTurn(async () =>
+        query.hasEnded ? [] : open.range(keys, take),
+      );
+      // The member must get a turn between the ranges of a query.
+      await new Promise<void>((resolve) => clock.defer(resolve));
+      return entries.map(([key, value]) => ({
+        key: key.slice(prefix.length),
+        value: fromStored(value),
+      }));
+    };
+    return {
+      get: (key) => {
+        const found = view().get(keyIn(prefix, key));
+        this.#take(query, found);
+        return found === undefined ? undefined : fromStored(found);
+      },
+      has: (key) => view().get(keyIn(prefix, key)) !== undefined,
+      range: (options) => {
+        const entries = range(options);
+        // The query may await it later, or never. An unhandled rejection would end the process.
+        entries.catch(() => undefined);
+        return entries;
+      },
+    };
+  }
+}
+
+/** Converts the range of a table to one of the store. Throws `RAFT_INVALID_COMMAND` or `RAFT_INVALID_OPTION`. */
+function rangeIn(table: string, options: TableRangeOptions): ReturnType<typeof rangeQuery> {
+  const { prefix = "", ...others } = options;
+  checkOptions({ prefix }, { prefix: textUpTo(MAX_KEY_LENGTH) });
+  const range = rangeQuery(others);
+  const [first, last] = [table + prefix, endOfPrefix(table + prefix)];
+  const start = table + (range.start ?? "");
+  const end = range.end === undefined ? last : table + range.end;
+  return { ...range, start: start > first ? start : first, end: end < last ? end : last };
+}

@@ -1,0 +1,195 @@
+/** One run of a command. It changes nothing: it records what the command reads, and what it would write. */
+
+import { rejection } from "../../../raft/errors.ts";
+import { anything, checkOptions } from "../../../raft/util/check-options.ts";
+import { isPromise } from "../../../raft/util/promises.ts";
+import type { KvCommand } from "../../protocol/commands.ts";
+import type { JobOperation } from "../../protocol/job-operations.ts";
+import { readOf } from "../../protocol/machine-calls.ts";
+import type { CallOutcome, Read } from "../../protocol/machine-calls.ts";
+import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
+import type { CommandJobs, CommandTable, Machine } from "../../protocol/machines.ts";
+import { enqueueOperation, jobOperation, messageRules } from "../../protocol/new-jobs.ts";
+import { fromStored, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
+import { MAX_TRANSACTION_ITEMS, operationRule } from "../../protocol/transactions.ts";
+import type { TransactionOperation } from "../../protocol/transactions.ts";
+import type { StoredValue } from "../../protocol/values.ts";
+import { Allowance } from "./allowance.ts";
+import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
+
+/** Maximum size of the reads, writes and jobs of a command. With its result, the entry is smaller than the 8 MiB that a member accepts. */
+const MAX_BYTES = 4 * 2 ** 20;
+
+/** A longer value counts against the allowance each time that it is read. */
+const LARGE_LENGTH = 256 * 1024;
+
+/** The state as a run sees it. */
+export interface RunState {
+  get(key: string): StoredValue | undefined;
+  /** Throws if the time is over. */
+  checkTime(): void;
+}
+
+export class Run {
+  /** The last value of each key that the command has written. `undefined` stands for a deletion. */
+  readonly writes = new Map<string, StoredValue | undefined>();
+  /** See `bugIn`. */
+  bug: string | undefined;
+  readonly #call: KvCommand<"call">;
+  readonly #label: string;
+  readonly #state: RunState;
+  readonly #found = new Map<string, StoredValue | undefined>();
+  readonly #reads: Read[] = [];
+  readonly #allowance: Allowance;
+  /** The operations by their key, and jobs by their number. */
+  readonly #operations = new Map<string | number, TransactionOperation>();
+  #jobs = 0;
+  #bytes = 0;
+  #outcome: CallOutcome | undefined;
+
+  constructor(call: KvCommand<"call">, state: RunState) {
+    this.#call = call;
+    this.#label = `${call.machine}.${call.name}`;
+    this.#state = state;
+    this.#allowance = new Allowance(this.#label);
+  }
+
+  /** The entry for the log. The run must have ended. */
+  get effects(): KvCommand<"effects"> {
+    const outcome = this.#outcome ?? thrown("the command has not ended");
+    const operations = [...this.#operations.values()];
+    return { type: "effects", reads: this.#reads, operations, outcome };
+  }
+
+  /** Runs the command. Never throws. */
+  execute(machine: Machine): void {
+    try {
+      const result = invoke(
+        machine.commands,
+        this.#call,
+        this.#contextOf(machine),
+        this.#allowance,
+      );
+      if (isPromise(result)) {
+        // The rest of the function throws as soon as it uses a table.
+        result.then(undefined, () => undefined);
+        const text = `${this.#label} has returned a promise, but a command must be synchronous`;
+        throw rejection("RAFT_COMMAND_FAILED", `${text}: do the waiting in its caller or in a job`);
+      }
+      this.#outcome = returned(this.#label, result);
+    } catch (error) {
+      this.fail(error);
+      this.bug = bugIn(this.#label, error);
+    }
+    this.#found.clear();
+  }
+
+  /** Ends the run with an error. Its reads remain, because the error may depend on them. */
+  fail(error: unknown): void {
+    this.#outcome = thrown(error);
+    this.writes.clear();
+    this.#operations.clear();
+  }
+
+  #contextOf(machine: Machine): object {
+    const ids = { next: () => `${this.#call.id}-${this.#jobs}` };
+    const jobs: CommandJobs = {
+      enqueue: (queue, data, options = {}) => {
+        this.#checkIsRunning();
+        return this.#addJob(enqueueOperation(queue, data, options, ids));
+      },
+      publish: (topic, data, options = {}) => {
+        this.#checkIsRunning();
+        checkOptions(options, messageRules);
+        return this.#addJob(jobOperation({ ...options, type: "publish", topic, data }, ids));
+      },
+    };
+    const context: Record<string, unknown> = { ...jobs };
+    for (const name of Object.keys(machine.tables))
+      context[name] = this.#tableOf(prefixOfTable(machine, name));
+    return context;
+  }
+
+  #tableOf(prefix: string): CommandTable<unknown> {
+    const keyOf = (key: string): string => {
+      this.#checkIsRunning();
+      return keyIn(prefix, key);
+    };
+    return {
+      get: (key) => {
+        const stored = keyOf(key);
+        const isKnown = this.#found.has(stored) || this.writes.has(stored);
+        const found = this.#read(stored);
+        // Each call returns another copy.
+        if (isKnown && typeof found === "object" && lengthOf(found) > LARGE_LENGTH)
+          this.#allowance.take(found);
+        return found === undefined ? undefined : fromStored(found);
+      },
+      has: (key) => this.#read(keyOf(key)) !== undefined,
+      set: (given, data, options) => {
+        const key = keyOf(given);
+        if (options !== undefined) checkOptions(options, { ttlMs: anything });
+        const value = orInvalid(() => toStored(data), `${key}: `);
+        this.#add(key, { type: "put", key, value, ttlMs: options?.ttlMs });
+        this.writes.set(key, value);
+      },
+      delete: (given) => {
+        const key = keyOf(given);
+        this.#add(key, { type: "delete", key });
+        this.writes.set(key, undefined);
+      },
+    };
+  }
+
+  #checkIsRunning(): void {
+    if (this.#outcome !== undefined)
+      throw rejection("RAFT_COMMAND_FAILED", `${this.#label} has already returned`);
+    this.#state.checkTime();
+  }
+
+  #read(key: string): StoredValue | undefined {
+    if (this.writes.has(key)) return this.writes.get(key);
+    if (this.#found.has(key)) return this.#found.get(key);
+    this.#reserve(1, Buffer.byteLength(key));
+    const found = this.#state.get(key);
+    this.#allowance.take(found);
+    this.#reads.push(readOf(key, found));
+    this.#found.set(key, found);
+    return found;
+  }
+
+  #add(id: string | number, operation: TransactionOperation): void {
+    const [problem] = operationRule("the operation", operation);
+    if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
+    const replaced = this.#operations.get(id);
+    if (replaced === undefined) this.#reserve(1, bytesOf(operation));
+    else this.#reserve(0, bytesOf(operation) - bytesOf(replaced));
+    this.#operations.set(id, operation);
+  }
+
+  #addJob(operation: JobOperation): string {
+    this.#add(this.#jobs, operation);
+    this.#jobs += 1;
+    return operation.id;
+  }
+
+  #reserve(items: number, bytes: number): void {
+    const total = this.#reads.length + this.#operations.size + items;
+    if (total > MAX_TRANSACTION_ITEMS || this.#bytes + bytes > MAX_BYTES) {
+      const text = `${this.#label} must have at most ${MAX_TRANSACTION_ITEMS} reads, writes and jobs`;
+      throw rejection("RAFT_TOO_LARGE", `${text}, with ${MAX_BYTES} bytes together`);
+    }
+    this.#bytes += bytes;
+  }
+}
+
+function bytesOf(operation: TransactionOperation): number {
+  let bytes = 0;
+  for (const field of Object.values(operation) as (StoredValue | undefined)[]) {
+    const text = typeof field === "object" && "json" in field ? field.json : field;
+    // The limits of a job are only a few numbers.
+    if (text !== undefined && text !== Reflect.get(operation, "limits"))
+      bytes += typeof text === "string" ? Buffer.byteLength(text) : lengthOf(text);
+  }
+  return bytes;
+}

@@ -1,0 +1,149 @@
+/**
+ * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. A limit of `node:vm` starts a thread each
+ * time, so one limit covers all commands or queries of a turn.
+ */
+
+import { createContext, Script } from "node:vm";
+import { rejection } from "../../../raft/errors.ts";
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import type { Logger } from "../../../raft/interfaces/logger.ts";
+import { isObject } from "../../../raft/util/check-options.ts";
+
+/** Calls `run`. If that takes longer than `timeoutMs`, it may interrupt it and throw an error with the code `ERR_SCRIPT_EXECUTION_TIMEOUT`. */
+export type RunCommands = (run: () => void, timeoutMs: number) => void;
+
+/** A command or a query. */
+export interface Task {
+  /** Such as `seats.reserve`. */
+  readonly label: string;
+  /** Whether an earlier run has exceeded the limit. */
+  wasSlow: boolean;
+}
+
+/** No further task starts after this many milliseconds, so that the member can send its heartbeats. */
+const TURN_MS = 10;
+
+/** A task that takes longer is logged. This is the default interval of heartbeats. */
+const SLOW_MS = 50;
+
+/** After its limit, a task gets an error from each read and write. So it is interrupted in its own code, not in that of the tables. */
+const GRACE_MS = 20;
+
+/** After a slow turn, no task runs for this part of its duration. Otherwise, the slow turns of commands and queries add up. */
+const REST = 0.2;
+
+export class TimeLimit {
+  readonly #clock: Clock;
+  readonly #limitMs: number;
+  readonly #runCommands: RunCommands;
+  #deadline = Infinity;
+  #restUntil = -Infinity;
+  /** Time of the first `checkAsync` since the event loop has last turned. */
+  #busySince: number | undefined;
+
+  constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
+    this.#clock = clock;
+    this.#limitMs = limitMs;
+    this.#runCommands = runCommands;
+  }
+
+  /** Throws if the running task has exceeded the limit. */
+  check(): void {
+    if (this.#clock.now() > this.#deadline) throw this.error("the call");
+  }
+
+  /** Whether no task may run now, so that the member can exchange messages with the others. */
+  get isResting(): boolean {
+    return this.#clock.now() < this.#restUntil;
+  }
+
+  /** Calls back when the event loop has turned, and the rest is over. */
+  defer(callback: () => void): void {
+    if (this.isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
+    else this.#clock.defer(callback);
+  }
+
+  /** Like `check`, for the code after an `await`. Throws if such code has kept the event loop from turning for longer than the limit. */
+  checkAsync(label: string): void {
+    if (this.#deadline < Infinity) return;
+    const now = this.#clock.now();
+    if (this.#busySince === undefined) this.#clock.defer(() => (this.#busySince = undefined));
+    this.#busySince ??= now;
+    if (now <= this.#busySince + this.#limitMs) return;
+    this.#restAfter(this.#busySince);
+    throw this.error(label);
+  }
+
+  #restAfter(startedAt: number): void {
+    const now = this.#clock.now();
+    // A longer time was a pause of the process.
+    const blockedMs = Math.min(now - startedAt, TURN_MS + this.#limitMs + GRACE_MS);
+    if (blockedMs > SLOW_MS) this.#restUntil = now + REST * blockedMs;
+  }
+
+  error(label: string): Error {
+    const text = `${label} was interrupted after ${this.#limitMs} ms, because it blocks the member`;
+    return rejection("RAFT_COMMAND_FAILED", `${text}: make it faster, or raise commandTimeoutMs`);
+  }
+
+  /**
+   * Runs as many tasks as fit into a turn, and returns their results. The task after them is `late` if it has exceeded the limit for the second
+   * time. The first time is forgiven, because the process may have been paused.
+   */
+  runSome<Each extends Task, Result>(
+    tasks: readonly Each[],
+    run: (task: Each) => Result,
+    logger: Logger,
+  ): { readonly results: readonly Result[]; readonly late: Each | undefined } {
+    const clock = this.#clock;
+    const results: Result[] = [];
+    let running: Each | undefined;
+    let slow: Each | undefined;
+    const runAll = (): void => {
+      const end = clock.now() + TURN_MS;
+      for (const task of tasks) {
+        const startedAt = clock.now();
+        if (startedAt > end && results.length > 0) return;
+        this.#deadline = startedAt + this.#limitMs;
+        running = task;
+        const result = run(task);
+        const now = clock.now();
+        if (now > this.#deadline) return;
+        if (now > startedAt + SLOW_MS) slow = task;
+        results.push(result);
+        running = undefined;
+      }
+    };
+    const turnStartedAt = clock.now();
+    try {
+      this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS);
+    } catch (error) {
+      if (!isObject(error) || error["code"] !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error;
+    } finally {
+      this.#deadline = Infinity;
+    }
+    this.#restAfter(turnStartedAt);
+    // The interruption can also come just after a task has ended.
+    const late = running === tasks[results.length] ? running : undefined;
+    const blocking = late ?? slow;
+    if (blocking !== undefined)
+      logger.warn(`${blocking.label} has blocked this member for more than ${SLOW_MS} ms`);
+    if (late === undefined || late.wasSlow) return { results, late };
+    late.wasSlow = true;
+    return { results, late: undefined };
+  }
+}
+
+let sandbox: { readonly script: Script; readonly context: { run?: unknown } } | undefined;
+
+/** The default for `RunCommands`. */
+export function runWithTimeLimit(run: () => void, timeoutMs: number): void {
+  sandbox ??= { script: new Script("run()"), context: createContext({}) };
+  const { script, context } = sandbox;
+  context.run = run;
+  try {
+    script.runInContext(context, { timeout: Math.ceil(timeoutMs), displayErrors: false });
+  } finally {
+    context.run = undefined;
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * Delays a read that would return a key after its lifetime, until a log entry has ended the key. The read must not hide the key by itself: a
+ * later condition, or a read on another member, could still see the key.
+ */
+
+import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
+import type { AgreedTime } from "../../raft/interfaces/state-machine.ts";
+import { Wait } from "../../raft/interfaces/waiting.ts";
+import type { Expiries } from "../state/keys.ts";
+import type { Scans } from "./scans.ts";
+
+/** A read that waits looks again after this number of milliseconds, because the clock may have been wrong. */
+const RECHECK_MS = 100;
+
+/** The keys that a read can return. */
+export type ReadKeys =
+  | { readonly key: string }
+  | { readonly start?: string | undefined; readonly end?: string | undefined };
+
+export class OverdueReads {
+  readonly #expiries: Expiries;
+  readonly #scans: Scans;
+  readonly #clock: Clock;
+  /** The reads that wait, each with the function that looks again. */
+  readonly #waiting = new Map<Wait, () => unknown>();
+  #timer: Timer | undefined;
+
+  constructor(expiries: Expiries, scans: Scans, clock: Clock) {
+    this.#scans = scans;
+    this.#expiries = expiries;
+    this.#clock = clock;
+  }
+
+  /**
+   * Calls `answer` when none of the keys is overdue. Only the keys count that were overdue at `startTime`. Otherwise a range of keys that
+   * expire all the time would never be answered.
+   */
+  answer<Answer>(
+    keys: ReadKeys,
+    agreedTime: AgreedTime,
+    answer: () => Answer,
+    startTime: number = Infinity,
+  ): Answer | Wait | Promise<Wait> {
+    const time = Math.min(startTime, agreedTime() ?? -Infinity);
+    if (time < this.#expiries.ends.next) return answer();
+    const later = (): Wait => this.#wait(() => this.answer(keys, agreedTime, answer, time));
+    if ("key" in keys) return this.#expiries.isOverdue(keys.key, time) ? later() : answer();
+    const { start = "", end } = keys;
+    const isRead = (key: string): boolean => key >= start && (end === undefined || key < end);
+    return this.#scans.run(async () => {
+      if (await this.#expiries.hasOverdue(isRead, time)) return later();
+      // A command may be half applied now.
+      const wait = new Wait(() => undefined);
+      wait.wake(answer);
+      return wait;
+    });
+  }
+
+  /** Lets all reads look again. Must be called when keys have expired. */
+  wake(): void {
+    if (this.#waiting.size === 0) return;
+    for (const [wait, again] of this.#waiting) wait.wake(again);
+    this.#waiting.clear();
+    this.#stopTimer();
+  }
+
+  #wait(again: () => unknown): Wait {
+    const wait = new Wait(() => {
+      this.#waiting.delete(wait);
+      if (this.#waiting.size === 0) this.#stopTimer();
+    });
+    this.#waiting.set(wait, again);
+    this.#timer ??= this.#clock.setTimer(RECHECK_MS, () => this.wake());
+    return wait;
+  }
+
+  #stopTimer(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+}

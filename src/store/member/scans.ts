@@ -1,0 +1,68 @@
+/** Lets queries that read many records take turns, because each of them can need several megabytes while it waits for the disk. */
+
+import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
+import { Wait } from "../../raft/interfaces/waiting.ts";
+import { isPromise } from "../../raft/util/promises.ts";
+
+export const MAX_SCANS = 8;
+
+/** A query that is cancelled after it was woken does not pass on its turn. So the next ones are also woken after this many milliseconds. */
+const RECHECK_MS = 50;
+
+export class Scans {
+  readonly #clock: Clock;
+  #running = 0;
+  /** The queries that wait, each with the function that starts it. */
+  readonly #waiting = new Map<Wait, () => unknown>();
+  #timer: Timer | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Calls `scan` now, or when it has its turn and no `apply` is running. */
+  run<Answer>(scan: () => Answer): Answer | Wait {
+    return this.#waiting.size === 0 ? this.#start(scan) : this.#wait(scan);
+  }
+
+  #start<Answer>(scan: () => Answer): Answer | Wait {
+    if (this.#running === MAX_SCANS) return this.#wait(scan);
+    const answer = scan();
+    const end = (): void => {
+      this.#running -= 1;
+      this.#wake(1);
+    };
+    this.#running += 1;
+    if (isPromise(answer)) answer.then(end, end);
+    else end();
+    return answer;
+  }
+
+  #wait(scan: () => unknown): Wait {
+    const wait = new Wait(() => {
+      this.#waiting.delete(wait);
+      this.#wake(0);
+    });
+    this.#waiting.set(wait, () => this.#start(scan));
+    this.#wake(0);
+    return wait;
+  }
+
+  /** Wakes so many queries, and keeps the timer running as long as others wait. */
+  #wake(count: number): void {
+    let rest = count;
+    for (const [wait, start] of this.#waiting) {
+      if ((rest -= 1) < 0) break;
+      this.#waiting.delete(wait);
+      wait.wake(start);
+    }
+    if (this.#waiting.size === 0) {
+      this.#timer?.cancel();
+      this.#timer = undefined;
+    } else
+      this.#timer ??= this.#clock.setTimer(RECHECK_MS, () => {
+        this.#timer = undefined;
+        this.#wake(MAX_SCANS - this.#running);
+      });
+  }
+}

@@ -1,0 +1,158 @@
+/** Views that show the keys of a machine as they were at one log index. While a view is open, it keeps the former value of each key that changes. */
+
+import { isStackOverflow, rejection } from "../../raft/errors.ts";
+import type { KeyRange } from "../../raft/interfaces/tables.ts";
+import type { RangeQuery } from "../protocol/keys.ts";
+import type { VersionedValue } from "../protocol/results.ts";
+import { lengthOf } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import type { Keys } from "../state/keys.ts";
+
+/** Maximum length of the former keys and values of a view, in bytes or characters. */
+const MAX_LENGTH = 16 * 2 ** 20;
+
+/** The same for all views together. They share the values, but each needs some memory for each key. */
+const MAX_LENGTH_OF_ALL = 2 * MAX_LENGTH;
+const KEPT_KEY_LENGTH = 48;
+
+export class Views {
+  readonly #table: Keys["table"];
+  /** The open views, the oldest first. Each has the value of `#keptLength` from its start. */
+  readonly #open = new Map<View, number>();
+  /** Total length of all that views have kept so far. */
+  #keptLength = 0;
+  /** The last view of each machine. Queries share it until a key changes. */
+  readonly #latest = new Map<string, View>();
+
+  constructor(table: Keys["table"]) {
+    this.#table = table;
+  }
+
+  /** Must not be called while `apply` is running. The caller must close the view. */
+  open(machine: string): View {
+    let view = this.#latest.get(machine);
+    if (view === undefined || !this.#open.has(view) || !view.isCurrent) {
+      const created: View = new View(this.#table, `${machine}/`, () => this.#open.delete(created));
+      view = created;
+      this.#open.set(view, this.#keptLength);
+      this.#latest.set(machine, view);
+    }
+    view.readers += 1;
+    return view;
+  }
+
+  /** Must be called before a key is changed. */
+  keep(key: string): void {
+    if (this.#open.size === 0) return;
+    const views = [...this.#open.keys()].filter((view) => view.needs(key));
+    if (views.length === 0) return;
+    const value = this.#table.get(key)?.value;
+    const length = key.length + (value === undefined ? 0 : lengthOf(value));
+    for (const view of views) view.keep(key, value, length);
+    this.#keptLength += length + views.length * KEPT_KEY_LENGTH;
+    for (const [view, start] of this.#open) {
+      if (this.#keptLength - start <= MAX_LENGTH_OF_ALL) return;
+      view.fail(
+        rejection("RAFT_OVERLOADED", "too much has changed while many queries were running"),
+      );
+    }
+  }
+
+  /** Must be called before the state is replaced. */
+  outdate(): void {
+    for (const view of this.#open.keys()) view.isOutdated = true;
+    this.#open.clear();
+  }
+}
+
+export class View {
+  readers = 0;
+  /** Whether the state was replaced. Then nothing that was read may be used. */
+  isOutdated = false;
+  /** The error of a read. A query could catch it, and go on with a wrong answer. */
+  failure: { readonly error: unknown } | undefined;
+  readonly #table: Keys["table"];
+  readonly #prefix: string;
+  readonly #onEnd: () => void;
+  readonly #former = new Map<string, StoredValue | undefined>();
+  #length = 0;
+
+  constructor(table: Keys["table"], prefix: string, onEnd: () => void) {
+    this.#table = table;
+    this.#prefix = prefix;
+    this.#onEnd = onEnd;
+  }
+
+  get isCurrent(): boolean {
+    return this.#former.size === 0 && this.failure === undefined;
+  }
+
+  get(key: string): StoredValue | undefined {
+    if (this.failure !== undefined) throw this.failure.error;
+    try {
+      return this.#former.has(key) ? this.#former.get(key) : this.#table.get(key)?.value;
+    } catch (error) {
+      if (!isStackOverflow(error)) this.failure ??= { error };
+      throw error;
+    }
+  }
+
+  /** Calls `take` with each value and key that it has read. An error of `take` ends the range. */
+  async range(
+    { start, end, limit, reverse }: RangeQuery,
+    take: (value: StoredValue, key: string) => void,
+  ): Promise<[string, StoredValue][]> {
+    const found = new Map<string, StoredValue>();
+    for await (const [key, { value }] of this.#records({ start, end, reverse })) {
+      if (this.#former.has(key)) continue;
+      take(value, key);
+      if (found.set(key, value).size === limit) break;
+    }
+    if (this.failure !== undefined) throw this.failure.error;
+    const former: [string, StoredValue][] = [];
+    for (const [key, value] of this.#former) {
+      const isInRange = key >= (start ?? "") && (end === undefined || key < end);
+      if (value !== undefined && isInRange && !found.has(key)) former.push([key, value]);
+    }
+    const order = reverse ? -1 : 1;
+    const entries = [...found, ...former]
+      .toSorted(([left], [right]) => (left < right ? -order : order))
+      .slice(0, limit);
+    for (const [key, value] of entries) if (!found.has(key)) take(value, key);
+    return entries;
+  }
+
+  async *#records(range: KeyRange): AsyncGenerator<readonly [string, VersionedValue]> {
+    try {
+      yield* this.#table.range(range);
+    } catch (error) {
+      if (!isStackOverflow(error)) this.failure ??= { error };
+      throw error;
+    }
+  }
+
+  /** Returns whether the view must keep the value of this key before it changes. */
+  needs(key: string): boolean {
+    return key.startsWith(this.#prefix) && !this.#former.has(key);
+  }
+
+  /** `length` is that of the key and the value. */
+  keep(key: string, value: StoredValue | undefined, length: number): void {
+    this.#former.set(key, value);
+    this.#length += length;
+    if (this.#length > MAX_LENGTH)
+      this.fail(new Error("more than 16 MiB have changed while it was running"));
+  }
+
+  /** Ends the view, and frees its memory. */
+  fail(error: Error): void {
+    this.failure ??= { error };
+    this.#former.clear();
+    this.#onEnd();
+  }
+
+  close(): void {
+    this.readers -= 1;
+    if (this.readers === 0) this.#onEnd();
+  }
+}

@@ -1,0 +1,161 @@
+/**
+ * The recent changes of one member, in memory. They are neither replicated nor part of snapshots. After a restart or a restore there
+ * are none, and only later changes are known.
+ *
+ * They are encoded, so that they take up no more memory than their content, and the garbage collector has no work with them.
+ */
+
+import type { LogIndex } from "../../../raft/core/types.ts";
+import {
+  indexAt,
+  maxSizeOfChange,
+  selector,
+  sizeAt,
+  sizeOfChange,
+  writeChange,
+} from "../../protocol/changes.ts";
+import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
+
+/** Default for the maximum size of all recent changes in bytes. */
+const MAX_BYTES: number = 8 * 1024 * 1024;
+
+/** Size of a block in bytes. A search reads whole blocks, so they are small. */
+const BLOCK_BYTES: number = 64 * 1024;
+
+/** Number of bytes after which a search ends with the current log index, because the member does nothing else meanwhile. */
+const TARGET_SEARCH_BYTES: number = 1024 * 1024;
+
+/** Consecutive changes. */
+interface Block {
+  readonly bytes: Buffer;
+  /** Position after the last change. */
+  end: number;
+  /** Log index of the last change. */
+  last: LogIndex;
+}
+
+/** Changes up to and including the log index `end`. */
+interface Found {
+  readonly changes: readonly EncodedChange[];
+  readonly end: LogIndex;
+}
+
+export class RecentChanges {
+  readonly #maxBytes: number;
+  readonly #blockBytes: number;
+  #blocks: Block[] = [];
+  /** Size of all blocks. */
+  #bytes = 0;
+  /** Total size of all changes so far, including forgotten ones, and the size of the last one. */
+  #totalBytes = 0;
+  #lastSize = 0;
+  /** All changes after this log index are known. `undefined` until the log index of the state is known. */
+  #start: LogIndex | undefined;
+  /** All changes up to this log index are known. */
+  #end: LogIndex = 0;
+
+  constructor(maxBytes: number = MAX_BYTES, blockBytes: number = BLOCK_BYTES) {
+    this.#maxBytes = maxBytes;
+    this.#blockBytes = blockBytes;
+  }
+
+  get end(): LogIndex {
+    return this.#end;
+  }
+
+  /** Returns a mark for `isOld`. */
+  get mark(): number {
+    return this.#totalBytes;
+  }
+
+  /** Whether so much has changed since `mark` was taken that the changes from then could soon be forgotten. */
+  isOld(mark: number): boolean {
+    return 2 * (this.#totalBytes - mark) > this.#maxBytes;
+  }
+
+  add(change: KvChange): void {
+    this.#start ??= change.index - 1;
+    const block = this.#blockFor(change);
+    const start = block.end;
+    block.end = writeChange(block.bytes, start, change);
+    block.last = change.index;
+    this.#lastSize = block.end - start;
+    this.#totalBytes += this.#lastSize;
+  }
+
+  /** The last change. Throws if there is none. Its bytes are valid until `add` is called after the next `reach`. */
+  get last(): EncodedChange {
+    const block = this.#blocks.at(-1);
+    if (block === undefined) throw new TypeError("there are no changes");
+    const { bytes, end, last } = block;
+    return { index: last, bytes: bytes.subarray(end - this.#lastSize, end) };
+  }
+
+  /** Records that all changes up to `index` were added. */
+  reach(index: LogIndex): void {
+    this.#start ??= index;
+    this.#end = Math.max(this.#end, index);
+  }
+
+  /** Forgets everything, because the state has been replaced. */
+  clear(): void {
+    this.#blocks = [];
+    this.#bytes = 0;
+    this.#start = undefined;
+  }
+
+  /**
+   * Finds changes of the selected keys after a log index. The search may end early, but never between two changes of one log index.
+   * Returns `undefined` if the member does not have all changes.
+   */
+  find(after: LogIndex, selection: Selection): Found | undefined {
+    if (this.#start === undefined || after < this.#start || after > this.#end) return undefined;
+    const isSelected = selector(selection);
+    const changes: EncodedChange[] = [];
+    let [searched, last] = [0, after];
+    for (const { bytes, end } of this.#blocks.slice(this.#firstAfter(after))) {
+      for (let at = 0, size = 0; at < end; at += size) {
+        size = sizeAt(bytes, at);
+        const index = indexAt(bytes, at);
+        if (index <= after) continue;
+        if (searched > TARGET_SEARCH_BYTES && index > last) return { changes, end: last };
+        searched += size;
+        last = index;
+        if (isSelected(bytes, at)) changes.push({ index, bytes: bytes.subarray(at, at + size) });
+      }
+    }
+    return { changes, end: this.#end };
+  }
+
+  /** Returns the position of the first block with changes after a log index. It is usually one of the last blocks. */
+  #firstAfter(index: LogIndex): number {
+    let at = this.#blocks.length;
+    while ((this.#blocks[at - 1]?.last ?? 0) > index) at -= 1;
+    return at;
+  }
+
+  /**
+   * Returns a block that has room for the change. Forgets the oldest blocks if necessary, and uses their memory again, because new memory
+   * takes much more time.
+   */
+  #blockFor(change: KvChange): Block {
+    const current = this.#blocks.at(-1);
+    const room = current === undefined ? 0 : current.bytes.length - current.end;
+    if (current !== undefined && maxSizeOfChange(change) <= room) return current;
+    const size = sizeOfChange(change);
+    const capacity = Math.max(size, this.#blockBytes);
+    this.#bytes += capacity;
+    let free: Buffer | undefined;
+    while (this.#bytes > this.#maxBytes) {
+      const oldest = this.#blocks.shift();
+      if (oldest === undefined) break;
+      this.#bytes -= oldest.bytes.length;
+      this.#start = oldest.last;
+      // The changes since the last call of `reach` can still be part of an answer.
+      if (oldest.bytes.length === capacity && oldest.last <= this.#end) free = oldest.bytes;
+    }
+    const block = { bytes: free ?? Buffer.allocUnsafeSlow(capacity), end: 0, last: 0 };
+    this.#blocks.push(block);
+    return block;
+  }
+}

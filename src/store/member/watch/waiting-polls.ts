@@ -1,0 +1,167 @@
+/**
+ * Polls that wait for the next change of their keys. Polls for the same keys wait together and get the same answer. The time to find
+ * those that a change concerns does not depend on their number.
+ */
+
+import { DeadlineTimer } from "../../../raft/interfaces/clock.ts";
+import { LinkedQueue } from "../../../raft/util/linked-queue.ts";
+import type { Queued } from "../../../raft/util/linked-queue.ts";
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import { Wait } from "../../../raft/interfaces/waiting.ts";
+import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";
+import type { ChangesAnswer, EncodedChange, Selection } from "../../protocol/changes.ts";
+import type { RecentChanges } from "./recent-changes.ts";
+
+/** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
+export const PROGRESS_EVERY_MS = 10_000;
+
+/** Maximum size in bytes of the changes of all groups. The polls of further groups search the recent changes themselves. */
+const MAX_COLLECTED_BYTES = 3 * MAX_ANSWER_BYTES;
+
+/** Memory in bytes that a change takes up in addition to its encoded form. */
+const CHANGE_BYTES = 128;
+
+/** All polls for the same keys. */
+class Group implements Queued<Group> {
+  isQueued = false;
+  ahead: Group | undefined = undefined;
+  behind: Group | undefined = undefined;
+  readonly selection: Selection;
+  /** When the polls end without a change, in milliseconds of the clock. */
+  readonly deadline: number;
+  /** Mark in the recent changes from when the polls began to wait. */
+  readonly mark: number;
+  /** Changes that no poll has received yet. */
+  readonly changes: EncodedChange[] = [];
+  /** Size of `changes`. */
+  bytes = 0;
+  /** Whether `changes` lacks one that had no room. */
+  isIncomplete = false;
+  readonly waits = new Set<Wait>();
+
+  constructor(selection: Selection, deadline: number, mark: number) {
+    this.selection = selection;
+    this.deadline = deadline;
+    this.mark = mark;
+  }
+}
+
+export class WaitingPolls {
+  readonly #clock: Clock;
+  readonly #recent: RecentChanges;
+  /** All groups. The oldest one is the first. */
+  readonly #groups = new LinkedQueue<Group>();
+  readonly #byKey = new Map<string, Group>();
+  readonly #byPrefix = new Map<string, Group>();
+  /** Number of prefixes of each length. For a changed key, one look-up per length finds all of its prefixes. */
+  readonly #prefixLengths = new Map<number, number>();
+  /** Groups with changes. */
+  #due: Group[] = [];
+  #collectedBytes = 0;
+  readonly #timer: DeadlineTimer;
+  readonly #deliver: (answer: ChangesAnswer) => unknown;
+
+  /** `deliver` is called for each poll that ends, and returns the result of its query. */
+  constructor(clock: Clock, recent: RecentChanges, deliver: (answer: ChangesAnswer) => unknown) {
+    this.#deliver = deliver;
+    this.#clock = clock;
+    this.#recent = recent;
+    this.#timer = new DeadlineTimer(clock, () => this.#endOverdue());
+  }
+
+  /** Waits for the next change of a selected key, or for a while without changes. */
+  wait({ isPrefix, text }: Selection): Wait {
+    const group =
+      (isPrefix ? this.#byPrefix : this.#byKey).get(text) ?? this.#add({ isPrefix, text });
+    const wait = new Wait(() => {
+      group.waits.delete(wait);
+      if (group.waits.size === 0) this.#remove(group);
+    });
+    group.waits.add(wait);
+    return wait;
+  }
+
+  /** Notes that the last one of the recent changes concerns this key. */
+  onChange(key: string): void {
+    if (this.#groups.size === 0) return;
+    this.#notify(this.#byKey.get(key));
+    for (const length of this.#prefixLengths.keys())
+      if (length <= key.length) this.#notify(this.#byPrefix.get(key.slice(0, length)));
+  }
+
+  /** Answers the polls whose keys have changed. Call it after all changes of a log index. */
+  answer(): void {
+    for (const group of this.#due)
+      this.#end(
+        group,
+        group.isIncomplete ? undefined : answerWith(group.changes, this.#recent.end),
+      );
+    this.#due = [];
+    this.#collectedBytes = 0;
+    // A client that loses its connection now would otherwise have to continue from changes that are forgotten soon.
+    this.#endWhile(({ mark }) => this.#recent.isOld(mark));
+  }
+
+  #add(selection: Selection): Group {
+    const { isPrefix, text } = selection;
+    const group = new Group(selection, this.#clock.now() + PROGRESS_EVERY_MS, this.#recent.mark);
+    (isPrefix ? this.#byPrefix : this.#byKey).set(text, group);
+    if (isPrefix) this.#countPrefix(text.length, 1);
+    this.#groups.add(group);
+    this.#timer.setFor(group.deadline);
+    return group;
+  }
+
+  #notify(group: Group | undefined): void {
+    if (group === undefined || group.isIncomplete) return;
+    if (group.changes.length === 0) this.#due.push(group);
+    // The answer cannot contain any more.
+    if (group.bytes > MAX_ANSWER_BYTES) return;
+    group.isIncomplete = this.#collectedBytes > MAX_COLLECTED_BYTES;
+    if (group.isIncomplete) return;
+    const { last } = this.#recent;
+    group.changes.push(last);
+    group.bytes += last.bytes.length;
+    this.#collectedBytes += last.bytes.length + CHANGE_BYTES;
+  }
+
+  #endOverdue(): void {
+    const now = this.#clock.now();
+    this.#endWhile(({ deadline }) => deadline <= now);
+    const { first } = this.#groups;
+    if (first !== undefined) this.#timer.setFor(first.deadline);
+  }
+
+  /** Ends the oldest groups, which have no changes. */
+  #endWhile(isOver: (group: Group) => boolean): void {
+    let oldest = this.#groups.first;
+    while (oldest !== undefined && isOver(oldest)) {
+      this.#end(oldest, answerWith([], this.#recent.end));
+      oldest = this.#groups.first;
+    }
+  }
+
+  /** Without an answer, the queries are repeated. */
+  #end(group: Group, answer: ChangesAnswer | undefined): void {
+    // The timer can end polls while a command is being applied that has already changed their keys.
+    if (!group.isQueued) return;
+    this.#remove(group);
+    const deliver = answer && ((): unknown => this.#deliver(answer));
+    for (const wait of group.waits) wait.wake(deliver);
+  }
+
+  #remove(group: Group): void {
+    const { isPrefix, text } = group.selection;
+    (isPrefix ? this.#byPrefix : this.#byKey).delete(text);
+    if (isPrefix) this.#countPrefix(text.length, -1);
+    this.#groups.delete(group);
+    // The timer would keep the process running after the member has stopped.
+    if (this.#groups.size === 0) this.#timer.cancel();
+  }
+
+  #countPrefix(length: number, by: number): void {
+    const count = (this.#prefixLengths.get(length) ?? 0) + by;
+    if (count > 0) this.#prefixLengths.set(length, count);
+    else this.#prefixLengths.delete(length);
+  }
+}

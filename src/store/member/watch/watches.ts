@@ -1,0 +1,64 @@
+/**
+ * The member's side of watches and caches. It remembers the recent changes of keys, and answers the polls of clients.
+ *
+ * Nothing of this is replicated, and no result of a command depends on it.
+ */
+
+import type { LogIndex } from "../../../raft/core/types.ts";
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import { repeated } from "../../../raft/interfaces/waiting.ts";
+import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import { answerWith, LOST } from "../../protocol/changes.ts";
+import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
+import { AnswerPace } from "./answer-pace.ts";
+import { RecentChanges } from "./recent-changes.ts";
+import { WaitingPolls } from "./waiting-polls.ts";
+
+export class Watches {
+  readonly #recent: RecentChanges;
+  readonly #waiting: WaitingPolls;
+  readonly #pace: AnswerPace;
+
+  /** `historyBytes` is the maximum size of the recent changes. */
+  constructor(clock: Clock, historyBytes?: number) {
+    this.#recent = new RecentChanges(historyBytes);
+    this.#waiting = new WaitingPolls(clock, this.#recent, (answer) => this.#whenDue(answer));
+    this.#pace = new AnswerPace(clock);
+  }
+
+  /** Reports changes of a command that is being applied. If a command changes a key several times, clients only see the last change. */
+  onChanges(changes: Iterable<KvChange>): void {
+    for (const change of changes) {
+      this.#recent.add(change);
+      this.#waiting.onChange(change.key);
+    }
+  }
+
+  /** Reports that all commands up to a log index are applied. */
+  onApplied(index: LogIndex): void {
+    this.#recent.reach(index);
+    this.#waiting.answer();
+  }
+
+  /** Reports that the state was replaced. */
+  onRestored(): void {
+    this.#recent.clear();
+  }
+
+  query(query: ChangesQuery): ChangesAnswer | Wait | Promise<Wait> {
+    // The answer is not made before there is room for it.
+    const { pause } = this.#pace;
+    if (pause !== undefined) return pause.then(repeated);
+    const found = this.#recent.find(query.after, query);
+    if (found === undefined) return LOST;
+    const isNews = found.changes.length > 0 || found.end < this.#recent.end;
+    if (isNews || !query.wait) return this.#pace.count(answerWith(found.changes, found.end));
+    return this.#waiting.wait(query);
+  }
+
+  /** Returns the answer when there is room for it. Many polls can end at the same moment. */
+  #whenDue(answer: ChangesAnswer): ChangesAnswer | Promise<ChangesAnswer> {
+    const { pause } = this.#pace;
+    return pause === undefined ? this.#pace.count(answer) : pause.then(() => this.#whenDue(answer));
+  }
+}

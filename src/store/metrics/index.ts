@@ -1,0 +1,244 @@
+/** Exports of `quorate/metrics`: metrics for Prometheus, and the types of the events from which they are made. */
+
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { KvJobEvent } from "../client/jobs/attempt.ts";
+import type { MonitoringEvents } from "../../raft/util/channels.ts";
+import { Histogram, Metric } from "./prometheus.ts";
+import type { Labels } from "./prometheus.ts";
+
+export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
+export type { MonitoringEvents } from "../../raft/util/channels.ts";
+
+type Listeners = {
+  readonly [Name in keyof MonitoringEvents]: (event: MonitoringEvents[Name]) => void;
+};
+
+/** The events of all channels. Workers report the start and the end of each attempt of a job. */
+type AllEvents = MonitoringEvents & { readonly "quorate:job": KvJobEvent };
+
+/** Subscribes to a channel like `subscribe` of `node:diagnostics_channel`, but knows the type of its events. The result unsubscribes. */
+export function onEvent<Name extends keyof AllEvents>(
+  name: Name,
+  listener: (event: AllEvents[Name]) => void,
+): () => void {
+  const onMessage = listener as (event: unknown) => void;
+  subscribe(name, onMessage);
+  return () => void unsubscribe(name, onMessage);
+}
+
+/** Counts what all members and clients in this process do, from its creation until `stop`. */
+export class Metrics {
+  /** The value of the header `content-type` for `text()`. */
+  readonly contentType = "text/plain; version=0.0.4; charset=utf-8";
+  readonly #started = new Metric(
+    "counter",
+    "quorate_elections_started_total",
+    "Elections in which the member was a candidate.",
+  );
+  readonly #won = new Metric(
+    "counter",
+    "quorate_elections_won_total",
+    "Elections after which the member was the leader.",
+  );
+  readonly #leader = new Metric("gauge", "quorate_leader", "1 if the member leads, otherwise 0.");
+  readonly #term = new Metric("gauge", "quorate_term", "The current term of the member.");
+  readonly #commit = new Metric(
+    "gauge",
+    "quorate_commit_index",
+    "The last log entry that the member knows to be committed.",
+  );
+  readonly #applied = new Metric(
+    "gauge",
+    "quorate_applied_index",
+    "The last log entry that the member has applied.",
+  );
+  readonly #proposals = new Metric(
+    "counter",
+    "quorate_proposals_total",
+    "Commands that the member has added to the log as the leader.",
+  );
+  readonly #turns = new Histogram(
+    "quorate_turn_duration_seconds",
+    "Time for which the event loop was busy with the inputs of the member.",
+  );
+  readonly #syncs = new Histogram(
+    "quorate_sync_duration_seconds",
+    "Time until a write to the log was on the disk.",
+  );
+  readonly #written = new Metric(
+    "counter",
+    "quorate_written_bytes_total",
+    "Size of the writes to the log.",
+  );
+  readonly #used = new Metric(
+    "gauge",
+    "quorate_disk_used_bytes",
+    "Size of all files in the data folder of the member.",
+  );
+  readonly #free = new Metric(
+    "gauge",
+    "quorate_disk_free_bytes",
+    "Space that is left on the disk of the member.",
+  );
+  readonly #room = new Metric(
+    "gauge",
+    "quorate_disk_room_bytes",
+    "Space that new data may still take on the disk of the member. At 0, the cluster refuses new data.",
+  );
+  readonly #clockError = new Metric(
+    "gauge",
+    "quorate_clock_error_seconds",
+    "Time by which the clock of the member is ahead of the majority. 0 if they agree.",
+  );
+  readonly #clocksAgree = new Metric(
+    "gauge",
+    "quorate_clocks_agree",
+    "1 if a majority of the members agrees on the time. At 0, schedules wait.",
+  );
+  readonly #snapshots = new Metric(
+    "counter",
+    "quorate_snapshots_total",
+    "Snapshots that the member has taken, or has restored from another member.",
+  );
+  readonly #verified = new Metric(
+    "gauge",
+    "quorate_verification_timestamp_seconds",
+    "Time at which the members have last compared their states, in seconds since 1970.",
+  );
+  readonly #statesEqual = new Metric(
+    "gauge",
+    "quorate_states_equal",
+    "0 if the last comparison has found members with different states, otherwise 1.",
+  );
+  readonly #unchecked = new Metric(
+    "gauge",
+    "quorate_unchecked_members",
+    "Members that were old, slow or absent in the last comparison.",
+  );
+  readonly #differs = new Metric(
+    "gauge",
+    "quorate_state_differs",
+    "1 if the state of the member differs from that of the majority.",
+  );
+  readonly #quarantined = new Metric(
+    "gauge",
+    "quorate_quarantined",
+    "1 if the member answers no clients, because it has differed twice.",
+  );
+  readonly #certificateEnd = new Metric(
+    "gauge",
+    "quorate_certificate_expiry_timestamp_seconds",
+    "Time at which the certificate of the member or of its authority expires, in seconds since 1970.",
+  );
+  readonly #retries = new Metric(
+    "counter",
+    "quorate_client_retries_total",
+    "Times that clients in this process had to try again, by error code.",
+  );
+  readonly #disconnects = new Metric(
+    "counter",
+    "quorate_lost_connections_total",
+    "Connections to other members that were lost.",
+  );
+  readonly #twoPhase = new Metric(
+    "counter",
+    "quorate_two_phase_events_total",
+    "Changes that the recovery of two-phase commit in this process has ended or had to leave, and failed calls.",
+  );
+  /** The labels by member, so that frequent events share them. */
+  readonly #labels = new Map<string, Labels>();
+  readonly #listeners: Listeners = {
+    "quorate:role": ({ member, role }) => {
+      if (role === "candidate") this.#started.add({ member });
+      if (role === "leader") this.#won.add({ member });
+      this.#leader.set({ member }, Number(role === "leader"));
+    },
+    "quorate:turn": ({ member, durationMs, proposals, role, term, commitIndex, lastApplied }) => {
+      const labels = this.#labelsOf(member);
+      this.#turns.observe(labels, durationMs / 1000);
+      this.#proposals.add(labels, proposals);
+      this.#leader.set(labels, Number(role === "leader"));
+      this.#term.set(labels, term);
+      this.#commit.set(labels, commitIndex);
+      this.#applied.set(labels, lastApplied);
+    },
+    "quorate:sync": ({ member, durationMs, bytes }) => {
+      const labels = this.#labelsOf(member);
+      this.#syncs.observe(labels, durationMs / 1000);
+      this.#written.add(labels, bytes);
+    },
+    "quorate:disk": ({ member, usedBytes, freeBytes, roomBytes }) => {
+      this.#room.set({ member }, roomBytes);
+      this.#used.set({ member }, usedBytes);
+      this.#free.set({ member }, freeBytes);
+    },
+    "quorate:clock": ({ member, isAgreed, errorMs }) => {
+      this.#clockError.set({ member }, errorMs / 1000);
+      this.#clocksAgree.set({ member }, Number(isAgreed));
+    },
+    "quorate:snapshot": ({ member, type }) => this.#snapshots.add({ member, type }),
+    "quorate:verification": ({ member, outcome, time, differs, isQuarantined, unchecked }) => {
+      this.#verified.set({ member }, time / 1000);
+      this.#statesEqual.set({ member }, Number(outcome === "equal" || outcome === "incomplete"));
+      this.#unchecked.set({ member }, unchecked);
+      this.#differs.set({ member }, Number(differs));
+      this.#quarantined.set({ member }, Number(isQuarantined));
+    },
+    "quorate:certificate": ({ member, endsAt }) =>
+      this.#certificateEnd.set({ member }, endsAt / 1000),
+    "quorate:retry": ({ code }) => this.#retries.add({ code }),
+    "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
+    "quorate:two-phase": ({ name, type }) => this.#twoPhase.add({ name, type }),
+  };
+
+  /** Starts counting. */
+  constructor() {
+    for (const [name, listener] of this.#entries) subscribe(name, listener);
+  }
+
+  /** Returns all metrics in the text format of Prometheus. */
+  text(): string {
+    return [
+      this.#started,
+      this.#won,
+      this.#leader,
+      this.#term,
+      this.#commit,
+      this.#applied,
+      this.#proposals,
+      this.#turns,
+      this.#syncs,
+      this.#written,
+      this.#used,
+      this.#free,
+      this.#room,
+      this.#clockError,
+      this.#clocksAgree,
+      this.#snapshots,
+      this.#verified,
+      this.#statesEqual,
+      this.#unchecked,
+      this.#differs,
+      this.#quarantined,
+      this.#certificateEnd,
+      this.#retries,
+      this.#disconnects,
+      this.#twoPhase,
+    ].join("");
+  }
+
+  /** Stops counting. */
+  stop(): void {
+    for (const [name, listener] of this.#entries) unsubscribe(name, listener);
+  }
+
+  #labelsOf(member: string): Labels {
+    const known = this.#labels.get(member) ?? { member };
+    this.#labels.set(member, known);
+    return known;
+  }
+
+  get #entries(): readonly (readonly [string, (event: unknown) => void])[] {
+    return Object.entries(this.#listeners) as [string, (event: unknown) => void][];
+  }
+}

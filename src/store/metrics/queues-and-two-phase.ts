@@ -1,0 +1,118 @@
+/** The metrics of queues and of two-phase commit, which are not made from events, but read from the store. */
+
+import type { QueueStatus } from "../protocol/jobs.ts";
+import type { RaftNode } from "../../raft/node/node.ts";
+import { Metric } from "./prometheus.ts";
+import type { StoreCalls } from "../client/calls.ts";
+import { readDecided } from "../two-phase/records.ts";
+import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
+import type { RangeQuery } from "../protocol/keys.ts";
+import type { KvRangeAnswer } from "../protocol/results.ts";
+import { lengthOf } from "../protocol/values.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import { sharedWork } from "../util/shared-work.ts";
+
+/** Maximum number of queues that are reported. */
+const MAX_QUEUES = 1000;
+
+const STATES = ["waiting", "delayed", "running", "dead"] as const;
+
+const sharedQueues = sharedAtLeader(readQueueMetrics);
+
+/**
+ * Returns the numbers of jobs of up to 1000 queues in the text format of Prometheus. Append them to `Metrics.text()`. `member` must run
+ * `kvStore`. Only the leader reports them, so that a sum over all members counts each job once. Rejects like `RaftNode.read`.
+ *
+ * If calls take more than a twentieth of the member's time, they get an earlier result, for at most 5 seconds.
+ */
+export function queueMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
+  return sharedQueues(member);
+}
+
+export async function readQueueMetrics(member: StoreMember): Promise<string> {
+  const query = { type: "queues", after: undefined, limit: MAX_QUEUES } as const;
+  const { answer } = await member.read(query, { consistency: "local" });
+  const { queues } = answer as { readonly queues: readonly QueueStatus[] };
+  const jobs = new Metric("gauge", "quorate_jobs", "Jobs of a queue that have not finished.");
+  const finished = new Metric(
+    "counter",
+    "quorate_jobs_finished_total",
+    "Jobs of a queue that have finished.",
+  );
+  const workers = new Metric("gauge", "quorate_workers", "Workers of a queue.");
+  for (const queue of queues) {
+    workers.set({ queue: queue.name }, queue.workers);
+    for (const state of STATES) jobs.set({ queue: queue.name, state }, queue[state]);
+    finished.set({ queue: queue.name }, queue.finished);
+  }
+  return `${jobs.toString()}${finished.toString()}${workers.toString()}`;
+}
+
+/** Maximum number of transactions that are counted. */
+const MAX_TRANSACTIONS = 10_000;
+
+/** Maximum size of the records that are read, and maximum number of sources that are reported. Applications can write any number of records. */
+const MAX_BYTES = 8 * 2 ** 20;
+const MAX_SOURCES = 1000;
+
+const sharedTwoPhase = sharedAtLeader(readTwoPhaseMetrics);
+
+/**
+ * Returns the number of transactions of `twoPhase` that are decided but not finished, up to 10,000, and the sources that they wait for. The
+ * result has the text format of Prometheus: append it to `Metrics.text()`. `member` must run `kvStore`. Only the leader reports them. Rejects
+ * like `RaftNode.read`. Frequent calls share their results, like those of `queueMetrics`.
+ */
+export function twoPhaseMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
+  return sharedTwoPhase(member);
+}
+
+export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> {
+  let bytes = 0;
+  const ask = async (query: RangeQuery) => {
+    const { answer } = await member.read(query, { consistency: "local" });
+    const { entries, more } = answer as KvRangeAnswer;
+    // Only a page with a single entry can be larger.
+    bytes += Math.max(MAX_RANGE_BYTES, lengthOf(entries[0]?.value ?? ""));
+    return { answer: { entries, more: more && bytes < MAX_BYTES } };
+  };
+  const all = await readDecided({ ask: ask as StoreCalls["ask"] }, { limit: MAX_TRANSACTIONS });
+  const unfinished = new Metric(
+    "gauge",
+    "quorate_two_phase_unfinished",
+    "Transactions that are decided, but not yet committed in all of their sources.",
+  );
+  const oldest = new Metric(
+    "gauge",
+    "quorate_two_phase_oldest_timestamp_seconds",
+    "Time of the oldest decision that waits for a source, in seconds since 1970.",
+  );
+  unfinished.set({}, all.length);
+  const oldestFirst = all
+    .map(({ decision }) => decision)
+    .toSorted((a, b) => a.decidedAt - b.decidedAt);
+  const reported = new Set<string>();
+  for (const { name, pending, decidedAt } of oldestFirst) {
+    for (const source of pending) {
+      const pair = `${name}\0${source}`;
+      if (reported.size === MAX_SOURCES || reported.has(pair)) continue;
+      reported.add(pair);
+      oldest.set({ name, source }, decidedAt / 1000);
+    }
+  }
+  return `${unfinished.toString()}${oldest.toString()}`;
+}
+
+type StoreMember = Pick<RaftNode, "status" | "read">;
+
+type Read = (member: StoreMember) => Promise<string>;
+
+/** Returns a function that calls `read` through `sharedWork` if the member leads, and otherwise resolves with the empty text. */
+function sharedAtLeader(read: Read): Read {
+  const byMember = new WeakMap<StoreMember, () => Promise<string>>();
+  return async (member) => {
+    if (member.status().role !== "leader") return "";
+    const shared = byMember.get(member) ?? sharedWork(systemClock, () => read(member));
+    byMember.set(member, shared);
+    return shared();
+  };
+}

@@ -1,0 +1,465 @@
+/**
+ * All commands of the key-value store, and their format. A client encodes a command once, and each member decodes it from the log.
+ *
+ * ```
+ * plain put:   | kind | key length (16 bits) | key | value length (32 bits) | value |
+ * pack:        | kind | number of puts (16 bits) | plain put ... |
+ * job pack:    | kind | number of places (16 bits) | length (32 bits) | enqueue, or nothing | ... |
+ * all others:  | kind | MessagePack array of the type and the fields |
+ * ```
+ *
+ * A plain put has no options. It is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian,
+ * and text is UTF-8.
+ *
+ * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `state/wall-time.ts`. Between the two, it can put the
+ * application or operator that has sent the command: `| kind | name length (16 bits) | name |`. See `member/command-roles.ts`.
+ *
+ * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
+ * contains an invalid command anyway, every member returns the result `invalid-command`. From format version 2 on, a command is also invalid if
+ * it has unknown fields, invalid UTF-8 or extensions of MessagePack.
+ */
+
+import { isRaftError, isVerdict, messageOf, rejection } from "../../raft/errors.ts";
+import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
+import { ByteReader, ByteWriter, readUint16 } from "../../raft/codec/bytes.ts";
+import { integer, optional } from "../../raft/util/check-options.ts";
+import { encode, malformed } from "../../raft/codec/msgpack.ts";
+import { readText, readValue } from "../../raft/codec/msgpack-reader.ts";
+import type { Reading } from "../../raft/codec/msgpack-reader.ts";
+import { arrayOf, pack, unpack, variants } from "../../raft/codec/rules.ts";
+import { MAX_PACKED_CALLS } from "../../raft/protocol/sessions.ts";
+import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
+import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { jobOperations } from "./job-operations.ts";
+import { jobCommands, writesOf } from "./jobs.ts";
+import { keyOperations } from "./keys.ts";
+import { leaseCommands } from "./leases.ts";
+import { lockCommands } from "./locks.ts";
+import { machineCommands } from "./machine-calls.ts";
+import { isDataText } from "./plain-data.ts";
+import type { Bare, OperationResult } from "./results.ts";
+import { scheduleCommands } from "./schedules.ts";
+import { transactionCommands } from "./transactions.ts";
+import type { TransactionOperation } from "./transactions.ts";
+import { isKey, isStoredText, keyFrom, lengthOf, MAX_VALUE_LENGTH, valueFrom } from "./values.ts";
+import type { StoredValue } from "./values.ts";
+
+/** The name of the state machine. It is in every data folder and every backup of the store, so it must never change. */
+export const STORE_NAME = "quorate/kv";
+
+/** The highest format version that this build supports. After a release, a new command needs the next one, and names it in `since`. */
+export const FORMAT_VERSION = 2;
+
+const { key: keyRule, value: valueRule } = keyOperations.put.fields;
+const plainPut = variants({ put: { key: keyRule, value: valueRule } });
+
+export interface JobPackResult {
+  readonly status: "packed";
+  readonly updated: readonly number[];
+  readonly full: readonly number[];
+}
+
+export const commands = {
+  /** Raises the format version of the store. It is invalid unless `version` is the next one. Only the leader sends it. */
+  format: command({
+    fields: { version: integer(1) },
+    result: resultOf<Bare<"ok" | "invalid-command">>(),
+    whenDiskIsFull: "accept",
+  }),
+  ...keyOperations,
+  /** The plain puts of several calls of a client, for different keys. Such a put cannot fail, so they need only one result. */
+  pack: command({
+    fields: { puts: arrayOf(plainPut, MAX_PACKED_CALLS) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
+  }),
+  ...transactionCommands,
+  ...leaseCommands,
+  ...lockCommands,
+  ...jobOperations,
+  /**
+   * The jobs of several calls of a client, with different ids. Each is added or refused on its own, and the result has the positions of those whose
+   * status is not "added". The place of a call that has ended is empty, so that all copies of the command have the same positions.
+   */
+  "job-pack": command({
+    fields: {
+      jobs: arrayOf(optional(commandIn({ enqueue: jobOperations.enqueue })), MAX_PACKED_CALLS),
+    },
+    result: resultOf<JobPackResult>(),
+    whenDiskIsFull: "refuse",
+  }),
+  ...jobCommands,
+  ...scheduleCommands,
+  ...machineCommands,
+};
+
+export type CommandType = keyof typeof commands;
+
+/** A command in the log of the store, or one of some types. */
+export type KvCommand<Type extends CommandType = CommandType> = CommandIn<typeof commands, Type>;
+
+/** The result of a valid command of this type. */
+export type ResultOf<Type extends CommandType> = ResultIn<typeof commands, Type>;
+
+/** The result of a command of an application that names the lease of another client. The client gets an error instead. */
+export const FOREIGN = Object.freeze({ status: "foreign" } as const);
+
+/** The result of a command whose keys have values that are too large together. The client gets an error instead. */
+export const EXCESSIVE = Object.freeze({ status: "excessive" } as const);
+
+/** The result of an operator's command that has released something of another client. The leader logs it, and the client gets `OK`. */
+export interface Forced {
+  readonly status: "ok";
+  readonly forcedLease: number;
+}
+
+/** The result of any command. */
+export type KvResult =
+  ResultOf<CommandType> | OperationResult | typeof FOREIGN | typeof EXCESSIVE | Forced;
+
+/** The kinds of encoded commands. */
+const USUAL = 0;
+const CAN_WAIT = 1;
+const TEXT_PUT = 2;
+const BYTES_PUT = 3;
+const CALL = 4;
+const JSON_PUT = 5;
+const NUMBER_PUT = 6;
+const PACK = 7;
+const JOB_PACK = 8;
+const STAMP = 16;
+const APPLICATION = 17;
+const OPERATOR = 18;
+
+const STAMP_BYTES = 9;
+const SENDER_HEAD_BYTES = 3;
+const PACK_HEAD_BYTES = 3;
+const NUMBER_BYTES = 8;
+
+/** An origin beyond this counts as unknown, so that all sums are safe integers. */
+const MAX_ORIGIN = 2 ** 50;
+
+const commandRule = commandIn(commands);
+
+const LENIENT: Reading = { isLenient: true };
+const STRICT: Reading = { isLenient: false };
+const SCREENING: Reading = {
+  isLenient: false,
+  onJson(text) {
+    if (text.length > MAX_VALUE_LENGTH || !isDataText(text))
+      throw invalidCommand(`a value must be JSON of at most ${MAX_VALUE_LENGTH} characters`);
+  },
+};
+
+/** Encodes a command. Throws `RAFT_INVALID_COMMAND` if it is invalid. */
+export function encodeCommand(given: KvCommand): Uint8Array {
+  const [problem] = commandRule("the command", given);
+  if (problem !== undefined) throw invalidCommand(problem);
+  if (given.type === "pack") return encodePack(given.puts.map(encodePut));
+  if (given.type === "job-pack")
+    return encodeJobPack(given.jobs.map((job) => job && encodeCommand(job)));
+  if (given.type === "put" && isPlain(given)) return encodePut(given);
+  const packed = encode(pack(commandRule, given));
+  const writer = new ByteWriter(1 + packed.length);
+  writer.byte(kindOf(given));
+  writer.bytesOf(packed);
+  return writer.bytes;
+}
+
+/**
+ * Decodes a command. Returns `undefined` if the bytes are not a valid command of this format version. Byte values in the
+ * command can be views of `payload`.
+ */
+export function decodeCommand(payload: Uint8Array, version: number): KvCommand | undefined {
+  try {
+    return readCommand(payload, version, version < 2 ? LENIENT : STRICT);
+  } catch (error) {
+    if (isVerdict(error)) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Like `decodeCommand`, for a command that is not in the log yet. Throws `RAFT_INVALID_COMMAND` if the bytes could harm a member or a client of
+ * version 0.2.0: they exceed the limits of `readValue`, or the text of a value is not JSON.
+ */
+export function screenCommand(payload: Uint8Array): KvCommand | undefined {
+  try {
+    return readCommand(payload, FORMAT_VERSION, SCREENING);
+  } catch (error) {
+    // A newer client repeats a command that the members do not know yet.
+    if (isRaftError(error, "RAFT_BAD_FRAME")) return undefined;
+    throw error;
+  }
+}
+
+/** Returns whether a put has no options. Only such a put can be a part of a pack. */
+export function isPlain({ previous, ttlMs, lease }: KvCommand<"put">): boolean {
+  return previous !== true && ttlMs === undefined && lease === undefined;
+}
+
+/** Does the same as `encodeCommand` for a plain put, in less time. */
+export function encodePlainPut(key: string, value: StoredValue): Uint8Array {
+  const put = { type: "put", key, value } as const;
+  try {
+    keyFrom(key);
+    valueFrom(value);
+  } catch (error) {
+    throw invalidCommand(messageOf(error));
+  }
+  return encodePut(put);
+}
+
+/** Joins encoded plain puts. */
+export function encodePack(puts: readonly Uint8Array[]): Uint8Array {
+  const writer = new ByteWriter(puts.reduce((sum, { length }) => sum + length, PACK_HEAD_BYTES));
+  writer.byte(PACK);
+  writer.uint16(puts.length);
+  for (const put of puts) writer.bytesOf(put);
+  return writer.bytes;
+}
+
+/** Joins encoded commands of the type "enqueue". */
+export function encodeJobPack(jobs: readonly (Uint8Array | undefined)[]): Uint8Array {
+  const writer = new ByteWriter(
+    jobs.reduce((sum, job) => sum + 4 + (job?.length ?? 0), PACK_HEAD_BYTES),
+  );
+  writer.byte(JOB_PACK);
+  writer.uint16(jobs.length);
+  for (const job of jobs) {
+    writer.uint32(job?.length ?? 0);
+    if (job !== undefined) writer.bytesOf(job);
+  }
+  return writer.bytes;
+}
+
+/** Returns the number of calls for which an encoded command stands. Never throws. */
+export function callsIn(payload: Uint8Array): number {
+  const at = afterStamp(payload);
+  return payload[at] === PACK || payload[at] === JOB_PACK ? readUint16(payload, at + 1) : 1;
+}
+
+/** Puts a stamp in front of an encoded command. */
+export function stamped(payload: Uint8Array, origin: number | undefined): Uint8Array {
+  const writer = new ByteWriter(STAMP_BYTES + payload.length);
+  writer.byte(STAMP);
+  writer.double(origin ?? Infinity);
+  writer.bytesOf(payload);
+  return writer.bytes;
+}
+
+/** Returns the stamp of an encoded command, if it has one. */
+export function stampOf(payload: Uint8Array): { readonly origin: number | undefined } | undefined {
+  if (payload[0] !== STAMP || payload.length < STAMP_BYTES) return undefined;
+  const origin = new ByteReader(payload.subarray(1)).double();
+  return {
+    origin: Number.isInteger(origin) && Math.abs(origin) <= MAX_ORIGIN ? origin : undefined,
+  };
+}
+
+/** The client that has sent a command about a lease. */
+export interface Sender {
+  readonly name: string;
+  readonly isOperator: boolean;
+}
+
+/** Puts the name of an application or an operator in front of an encoded command. */
+export function attributed(payload: Uint8Array, name: string, isOperator = false): Uint8Array {
+  const length = Buffer.byteLength(name);
+  const writer = new ByteWriter(SENDER_HEAD_BYTES + length + payload.length);
+  writer.byte(isOperator ? OPERATOR : APPLICATION);
+  writer.uint16(length);
+  writer.text(name, length);
+  writer.bytesOf(payload);
+  return writer.bytes;
+}
+
+/** Returns the sender in front of an encoded command, if there is one. Never throws. */
+export function senderOf(payload: Uint8Array): Sender | undefined {
+  const at = afterStamp(payload);
+  const end = afterSender(payload, at);
+  if (end === at) return undefined;
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
+  const name = bytes.toString("utf8", at + SENDER_HEAD_BYTES, end);
+  return { name, isOperator: payload[at] === OPERATOR };
+}
+
+/**
+ * Returns the type of a command without decoding it. Returns `undefined` unless the bytes begin exactly as `encodeCommand` writes them:
+ * MessagePack has several forms of the same text, with which a client could hide the type. Never throws.
+ */
+export function typeIn(payload: Uint8Array): string | undefined {
+  const kind = payload[0];
+  if (kind === PACK) return "pack";
+  if (kind === JOB_PACK) return "job-pack";
+  if (kind === TEXT_PUT || kind === BYTES_PUT || kind === JSON_PUT || kind === NUMBER_PUT)
+    return "put";
+  if (isFixed(payload)) return undefined;
+  // The formats fixarray (1001xxxx) and fixstr (101xxxxx), whose last bits are the length.
+  const head = payload[2] ?? 0;
+  if ((payload[1] ?? 0) >> 4 !== 0b1001 || head >> 5 !== 0b101) return undefined;
+  let type = "";
+  for (let at = 3; at < 3 + (head & 0b11111); at += 1)
+    type += String.fromCharCode(payload[at] ?? 0);
+  return /^[a-z-]+$/.test(type) ? type : undefined;
+}
+
+/** Returns whether an encoded command is not in MessagePack. Only plain puts and packs are valid then. */
+export function isFixed(bytes: Uint8Array): boolean {
+  const kind = bytes[0];
+  return kind !== USUAL && kind !== CAN_WAIT && kind !== CALL;
+}
+
+/** Returns whether a member can delay an encoded command; see `Declaration.canWait`. */
+export function canWait(bytes: Uint8Array): boolean {
+  return bytes[0] === CAN_WAIT;
+}
+
+/** Returns whether an encoded command is the call of a machine. */
+export function isCall(bytes: Uint8Array | undefined): bytes is Uint8Array {
+  return bytes?.[0] === CALL;
+}
+
+/** Says whether a command goes on while a disk is full. */
+export function adviceFor(given: KvCommand): FullDiskAdvice {
+  return adviceIn(commands, given);
+}
+
+/** An operation, a condition, or the read of a machine. */
+export type KeyItem = TransactionOperation | { readonly key: string };
+
+/** Returns the operations, conditions and reads within a command, or the command itself if it gives a key a lease. */
+export function keysAndWritesIn(given: KvCommand): readonly KeyItem[] {
+  if (given.type === "transaction") return [...given.when, ...operationsIn(given)];
+  if (given.type === "effects") return [...given.reads, ...given.operations];
+  const hasLease = "lease" in given && typeof given.lease === "object";
+  return hasLease ? [given as KeyItem] : operationsIn(given);
+}
+
+/** Returns the leases that these operations give to keys. */
+export function leasesIn(items: readonly KeyItem[]): readonly LogIndex[] {
+  return items.flatMap((item) => ("lease" in item ? (item.lease?.id ?? []) : []));
+}
+
+/** Returns the operations within a command. */
+function operationsIn(given: KvCommand): readonly TransactionOperation[] {
+  if (given.type === "transaction") return [...given.then, ...given.else];
+  if (given.type === "effects") return given.operations;
+  return given.type === "finish" ? writesOf(given.ends) : NO_OPERATIONS;
+}
+
+const NO_OPERATIONS: readonly TransactionOperation[] = [];
+
+/** Returns the first format version that has a command and all operations within it. */
+export function versionIn(table: Declarations, given: KvCommand): number {
+  let { since = 1 } = declarationOf(table, given);
+  for (const operation of operationsIn(given)) since = Math.max(since, versionIn(table, operation));
+  return since;
+}
+
+function invalidCommand(problem: string): Error {
+  return rejection("RAFT_INVALID_COMMAND", `invalid command: ${problem}`);
+}
+
+function afterStamp(payload: Uint8Array): number {
+  return payload[0] === STAMP ? STAMP_BYTES : 0;
+}
+
+function afterSender(payload: Uint8Array, at: number): number {
+  const hasSender = payload[at] === APPLICATION || payload[at] === OPERATOR;
+  return hasSender ? at + SENDER_HEAD_BYTES + readUint16(payload, at + 1) : at;
+}
+
+function kindOf(given: KvCommand): number {
+  if (given.type === "call") return CALL;
+  return declarationOf(commands, given).canWait === true ? CAN_WAIT : USUAL;
+}
+
+function encodePut({ key, value }: KvCommand<"put">): Uint8Array {
+  const content = isStoredText(value) ? value.json : value;
+  const keyLength = Buffer.byteLength(key);
+  const valueLength = typeof content === "number" ? NUMBER_BYTES : Buffer.byteLength(content);
+  const writer = new ByteWriter(1 + 2 + keyLength + 4 + valueLength);
+  writer.byte(kindOfPut(value));
+  writer.uint16(keyLength);
+  writer.text(key, keyLength);
+  writer.uint32(valueLength);
+  if (typeof content === "string") writer.text(content, valueLength);
+  else if (typeof content === "number") writer.double(content);
+  else writer.bytesOf(content);
+  return writer.bytes;
+}
+
+function kindOfPut(value: StoredValue): number {
+  if (typeof value === "string") return TEXT_PUT;
+  if (typeof value === "number") return NUMBER_PUT;
+  return value instanceof Uint8Array ? BYTES_PUT : JSON_PUT;
+}
+
+/** Throws `RAFT_BAD_FRAME` or `RAFT_INVALID_COMMAND` if the command is invalid. */
+function readCommand(payload: Uint8Array, version: number, reading: Reading): KvCommand {
+  const at = afterSender(payload, afterStamp(payload));
+  const bytes = at === 0 ? payload : payload.subarray(at);
+  if (isFixed(bytes)) {
+    const reader = new ByteReader(bytes);
+    const found = readFixed(reader, version, reading);
+    if (reader.isAtEnd) return found;
+  } else {
+    const found = unpack(commandRule, readValue(bytes.subarray(1), reading)) as KvCommand;
+    const isValid =
+      commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
+    if (isValid && versionIn(commands, found) <= version) return found;
+  }
+  throw malformed("command");
+}
+
+function readFixed(reader: ByteReader, version: number, reading: Reading): KvCommand {
+  if (reader.next === PACK)
+    return { type: "pack", puts: readPack(reader, () => readPut(reader, reading)) };
+  if (reader.next !== JOB_PACK) return readPut(reader, reading);
+  return { type: "job-pack", jobs: readPack(reader, () => readJob(reader, version, reading)) };
+}
+
+function readPack<Item>(reader: ByteReader, readItem: () => Item): readonly Item[] {
+  reader.byte();
+  const count = reader.uint16();
+  if (count > MAX_PACKED_CALLS) throw malformed("pack");
+  const items: Item[] = [];
+  while (items.length < count) items.push(readItem());
+  return items;
+}
+
+function readJob(
+  reader: ByteReader,
+  version: number,
+  reading: Reading,
+): KvCommand<"enqueue"> | undefined {
+  const bytes = reader.bytes(reader.uint32());
+  if (bytes.length === 0) return undefined;
+  const job = bytes[0] === USUAL ? readCommand(bytes, version, reading) : undefined;
+  if (job?.type !== "enqueue") throw malformed("pack");
+  return job;
+}
+
+function readPut(reader: ByteReader, reading: Reading): KvCommand<"put"> {
+  const kind = reader.byte();
+  const key = readText(reader, reader.uint16(), reading);
+  const value = readValueOfPut(reader, kind, reading);
+  const isValid =
+    typeof value === "number" ? Number.isFinite(value) : lengthOf(value) <= MAX_VALUE_LENGTH;
+  if (!isValid || !isKey(key)) throw malformed("put");
+  return { type: "put", key, value };
+}
+
+function readValueOfPut(reader: ByteReader, kind: number, reading: Reading): StoredValue {
+  const length = reader.uint32();
+  if (kind === TEXT_PUT) return readText(reader, length, reading);
+  if (kind === BYTES_PUT) return reader.bytes(length);
+  // The sum has no sign if it is 0.
+  if (kind === NUMBER_PUT && length === NUMBER_BYTES) return reader.double() + 0;
+  if (kind !== JSON_PUT) throw malformed("put");
+  const json = readText(reader, length, reading);
+  reading.onJson?.(json);
+  return { json };
+}

@@ -1,0 +1,223 @@
+/**
+ * The moments at which a cron expression occurs in a time zone.
+ *
+ * As in the cron of most Linux distributions, a local time that is skipped because clocks are set forward occurs right after the gap, and
+ * one that is repeated occurs the first time. Schedules that run in every hour follow the real time instead: they also run in a repeated
+ * hour, and lose nothing when an hour is skipped.
+ *
+ * Time zone data differs between versions of Node. So members must not use this module when they apply a command.
+ */
+
+import { format, must, throwIfInvalid } from "../../raft/util/check-options.ts";
+import type { Rule } from "../../raft/util/check-options.ts";
+import { fieldsOf } from "./cron-fields.ts";
+import type { CronFields } from "./cron-fields.ts";
+
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+
+/** Clocks are set forward or back by at most two hours. */
+const LONGEST_CHANGE = 3 * HOUR;
+
+/** Maximum number of days for which a time zone remembers the difference from UTC. */
+const MAX_OFFSETS = 1_000;
+
+/** 29 February falls on each day of the week at least once in this time. */
+const HORIZON = 41 * 366 * DAY;
+
+/** Requires a cron expression that occurs at some time. A problem names the field. */
+export const cronRule: Rule = (name, value) => {
+  const fields = fieldsOf(name, value);
+  if ("problems" in fields) return fields.problems;
+  if (new LocalTimes(fields).after(0) < Infinity) return [];
+  return [`${name} must name a day that its months have, but ${format(value)} never occurs`];
+};
+
+/** Requires the name of a time zone that this version of Node knows. */
+export const timeZoneRule: Rule = must('a time zone such as "Europe/Berlin"', isTimeZone);
+
+function isTimeZone(value: unknown): boolean {
+  // Only newer versions of Node accept offsets such as "+02:00".
+  if (typeof value !== "string" || !/^[a-z]/i.test(value)) return false;
+  try {
+    zoneOf(value);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** The occurrences of a cron expression in a time zone. Moments are in milliseconds since 1970, and occurrences are whole seconds. */
+export class Cron {
+  readonly #times: LocalTimes;
+  readonly #seconds: readonly number[];
+  readonly #zone: TimeZone;
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  constructor(expression: string, timeZone: string) {
+    throwIfInvalid([...cronRule("cron", expression), ...timeZoneRule("timeZone", timeZone)]);
+    const fields = fieldsOf("cron", expression) as CronFields;
+    this.#times = new LocalTimes(fields);
+    this.#seconds = fields.seconds;
+    this.#zone = zoneOf(timeZone);
+  }
+
+  /** Returns the first occurrence after a moment. */
+  next(after: number): number {
+    const minute = wholeMinutes(after);
+    const second = this.#seconds.find((each) => minute + each * SECOND > after);
+    if (second !== undefined && this.#nextMinute(minute - 1) === minute)
+      return minute + second * SECOND;
+    return this.#nextMinute(after) + (this.#seconds[0] ?? 0) * SECOND;
+  }
+
+  /** Returns the first minute with occurrences that begins after a moment. */
+  #nextMinute(after: number): number {
+    if (this.#times.isHourly) {
+      const next = this.#nextNearChange(after);
+      if (next !== undefined) return next;
+    }
+    for (let local = this.#zone.localTime(after); ;) {
+      local = this.#times.after(local);
+      const moment = this.#zone.firstMoment(local);
+      const isSkipped = this.#zone.localTime(moment) !== local;
+      if (isSkipped && this.#times.isHourly) continue;
+      // While local times are repeated, later ones have already occurred.
+      if (moment > after) return moment;
+    }
+  }
+
+  /** Returns the latest occurrence after `after` and not after `until`, or `undefined` if there is none. */
+  latest(after: number, until: number): number | undefined {
+    let latest: number | undefined;
+    let next = after < until ? this.next(after) : Infinity;
+    for (let end = until; next <= until; next = this.next(latest)) {
+      latest = next;
+      // Each step halves the time that can contain a later occurrence.
+      const middle = Math.floor((latest + end) / 2);
+      const later = this.next(middle);
+      if (later <= until) latest = later;
+      else end = middle;
+    }
+    return latest;
+  }
+
+  /** Returns the next occurrence of an hourly schedule if clocks change at about this time. */
+  #nextNearChange(after: number): number | undefined {
+    const begin = wholeMinutes(after);
+    const end = begin + LONGEST_CHANGE;
+    if (this.#zone.offset(begin - LONGEST_CHANGE) === this.#zone.offset(end)) return undefined;
+    for (let moment = begin + MINUTE; moment <= end; moment += MINUTE) {
+      const local = this.#zone.localTime(moment);
+      if (this.#times.after(local - MINUTE) === local) return moment;
+    }
+    return undefined;
+  }
+}
+
+/** The local minutes that match the fields of an expression. They are in milliseconds, as if the time zone was UTC. */
+class LocalTimes {
+  /** Whether the schedule runs in every hour of a day. */
+  readonly isHourly: boolean;
+  readonly #fields: CronFields;
+
+  constructor(fields: CronFields) {
+    this.isHourly = fields.hours.length === 24;
+    this.#fields = fields;
+  }
+
+  /** Returns the first matching time after `local`, or `Infinity` if there is none. */
+  after(local: number): number {
+    const { minutes, hours, hasDay } = this.#fields;
+    const today = local - (local % DAY);
+    for (let day = today; day < today + HORIZON; day += DAY) {
+      if (!hasDay(new Date(day))) continue;
+      for (const hour of hours) {
+        const begin = day + hour * HOUR;
+        if (begin + HOUR <= local) continue;
+        const minute = minutes.find((each) => begin + each * MINUTE > local);
+        if (minute !== undefined) return begin + minute * MINUTE;
+      }
+    }
+    return Infinity;
+  }
+}
+
+/** The local time of a time zone, in the form of `LocalTimes`. */
+class TimeZone {
+  readonly #format: Intl.DateTimeFormat;
+  /** The differences from UTC at the beginning of days in UTC, because a `DateTimeFormat` is slow. */
+  readonly #offsets = new Map<number, number>();
+
+  constructor(name: string) {
+    this.#format = new Intl.DateTimeFormat("en-US", {
+      timeZone: name,
+      hourCycle: "h23",
+      year: "numeric",
+      month: "numeric",
+      day: "numeric",
+      hour: "numeric",
+      minute: "numeric",
+    });
+  }
+
+  /** Returns the local time at a moment in whole minutes. */
+  localTime(moment: number): number {
+    return wholeMinutes(moment) + this.offset(moment);
+  }
+
+  /** Returns the difference from UTC at a moment. */
+  offset(moment: number): number {
+    const day = moment - (moment % DAY);
+    const offset = this.#offsetOfDay(day);
+    // Clocks change at most once a day.
+    return offset === this.#offsetOfDay(day + DAY) ? offset : this.#offsetAt(moment);
+  }
+
+  /** Returns the first moment at which the local time is at least `local`. */
+  firstMoment(local: number): number {
+    // If clocks change on this day, these are the two moments with this local time, and one or both of them are wrong.
+    const moments = [local - DAY, local + DAY].map((near) => local - this.offset(near));
+    let low = Math.min(...moments);
+    let high = Math.max(...moments);
+    if (this.localTime(low) >= local) return low;
+    while (high - low > MINUTE) {
+      const middle = wholeMinutes((low + high) / 2);
+      if (this.localTime(middle) < local) low = middle;
+      else high = middle;
+    }
+    return high;
+  }
+
+  #offsetOfDay(day: number): number {
+    const known = this.#offsets.get(day);
+    if (known !== undefined) return known;
+    if (this.#offsets.size >= MAX_OFFSETS) this.#offsets.clear();
+    const offset = this.#offsetAt(day);
+    this.#offsets.set(day, offset);
+    return offset;
+  }
+
+  #offsetAt(moment: number): number {
+    const [month = 0, day = 0, year = 0, hour = 0, minute = 0] =
+      this.#format.format(moment).match(/\d+/g)?.map(Number) ?? [];
+    return Date.UTC(year, month - 1, day, hour, minute) - wholeMinutes(moment);
+  }
+}
+
+/** The time zones that were used, because a `DateTimeFormat` takes long to create. There are only a few hundred. */
+const zones = new Map<string, TimeZone>();
+
+/** Throws a `RangeError` if this version of Node does not know the time zone. */
+function zoneOf(name: string): TimeZone {
+  const key = name.toLowerCase();
+  const zone = zones.get(key) ?? new TimeZone(name);
+  zones.set(key, zone);
+  return zone;
+}
+
+function wholeMinutes(moment: number): number {
+  return Math.floor(moment / MINUTE) * MINUTE;
+}

@@ -1,0 +1,134 @@
+/** The operations that add jobs. Like an operation on a key, each is a command of its own or a part of a transaction. */
+
+import { format, integer, must, oneOf, optional } from "../../raft/util/check-options.ts";
+import { fields } from "../../raft/codec/rules.ts";
+import type { Fields } from "../../raft/codec/rules.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import { MAX_KEY_TTL_MS } from "./keys.ts";
+import type { Bare, OperationResult } from "./results.ts";
+import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";
+
+/** Maximum size of the data of a job in bytes, as JSON text in UTF-8. The recorded steps of a saga have the same limit. */
+export const MAX_DATA_BYTES = 16_384;
+
+/** Maximum delay of a job in milliseconds: 100 years. */
+export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
+
+/** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
+export const MAX_WAITING = 100_000;
+
+/** Maximum number of jobs that the messages of one transaction add, and the maximum total length of their data. */
+export const MAX_COPIES = { jobs: 10_000, length: 16_384_000 } as const;
+
+/** Says why a `publish` has the status "too-large". The text is replicated as the reason of a failed job. */
+export const TOO_MANY_COPIES =
+  "the messages of a transaction must add at most 10,000 jobs with 16 MB to all subscribed queues: publish fewer at a time";
+
+/** All priorities, the highest first. */
+export const PRIORITIES = ["high", "normal", "low"] as const;
+
+/** The priority of a job; see `JobOptions.priority`. */
+export type JobPriority = (typeof PRIORITIES)[number];
+
+const TEXT = `a text of 1 to ${MAX_KEY_LENGTH} characters without`;
+
+/** Names of queues and topics follow the rules for keys, but have no U+0000: it separates them from what follows in a table. */
+export const queueRule = must<string>(
+  `${TEXT} U+0000 and lone surrogates`,
+  (value) => isKey(value) && !value.includes("\0"),
+);
+
+/** Ids and keys of jobs follow the rules for keys. */
+export const jobIdRule = must<string>(`${TEXT} a lone surrogate`, isKey);
+
+/** Members do not parse the data of a job. */
+export const dataRule = must<string>(
+  `JSON text of at most ${MAX_DATA_BYTES} bytes`,
+  (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_DATA_BYTES,
+);
+
+/** The settings of a queue that a single job can replace. */
+export const limitRules = {
+  maxAttempts: optional(integer(1, 1_000)),
+  baseMs: optional(integer(1, MAX_DELAY_MS)),
+  maxMs: optional(integer(1, MAX_DELAY_MS)),
+  timeoutMs: optional(integer(1, MAX_DELAY_MS)),
+};
+
+export type JobLimits = Fields<typeof limitRules>;
+
+/** The fields that say when a job becomes due. They exclude each other. */
+export const timeRules = {
+  /** Time in milliseconds of the cluster's clock until the job becomes due. Default 0. */
+  delayMs: optional(integer(0, MAX_DELAY_MS)),
+  /** The moment at which the job becomes due, in milliseconds since 1970. */
+  at: optional(integer(0)),
+};
+
+/**
+ * Distinguishes jobs with the same id, for their idempotency keys. The client chooses it, because a counter of the store would repeat its
+ * numbers after a backup was restored. A job whose id is unique has none.
+ */
+const nonce = optional(jobIdRule);
+
+export const jobOperations = {
+  /** Adds a job to a queue. */
+  enqueue: command({
+    fields: {
+      queue: queueRule,
+      /** Identifies the job in its queue. If the application gives no id, the client chooses a unique one. */
+      id: jobIdRule,
+      data: dataRule,
+      /** Jobs with the same key run one after another. */
+      key: optional(jobIdRule),
+      /** Default "normal". */
+      priority: optional(oneOf(...PRIORITIES)),
+      ...timeRules,
+      /** Groups take turns. */
+      group: optional(jobIdRule),
+      nonce,
+      limits: optional(fields(limitRules)),
+    },
+    problem: problemOfTime,
+    result: resultOf<Bare<"added" | "updated" | "full">>(),
+    whenDiskIsFull: "refuse",
+  }),
+  /** Adds a job with this id to each queue that is subscribed to a topic. */
+  publish: command({
+    fields: { topic: queueRule, id: jobIdRule, data: dataRule, nonce },
+    result: resultOf<Bare<"ok"> | (Bare<"full"> & { readonly queue: string })>(),
+    whenDiskIsFull: "refuse",
+  }),
+};
+
+export type JobOperation = CommandIn<typeof jobOperations>;
+export type EnqueueOperation = CommandIn<typeof jobOperations, "enqueue">;
+
+/** The queue or the topic to which an operation adds jobs. */
+export type JobTarget =
+  | Pick<EnqueueOperation, "type" | "queue">
+  | Pick<CommandIn<typeof jobOperations, "publish">, "type" | "topic">;
+
+/** Names the queue that has refused an operation with the status "full". The text is replicated as the reason of a failed job. */
+export function fullQueueText(operation: JobTarget, result: OperationResult): string {
+  const full = "is full, with 100,000 waiting and delayed jobs: start more workers for it";
+  if (operation.type === "enqueue")
+    return `the queue ${format(operation.queue)} ${full}, or empty it`;
+  const queue = format("queue" in result ? result.queue : undefined);
+  const subscriber = `the queue ${queue}, which is subscribed to the topic ${format(operation.topic)},`;
+  return `${subscriber} ${full}, empty it, or unsubscribe it`;
+}
+
+/** Returns whether this is an operation for jobs, and not one on a key. */
+export function isJobOperation(operation: { readonly type: string }): operation is JobOperation {
+  return operation.type === "enqueue" || operation.type === "publish";
+}
+
+export function problemOfTime({
+  delayMs,
+  at,
+}: Partial<Record<"delayMs" | "at", unknown>>): string | undefined {
+  if (delayMs === undefined || at === undefined) return undefined;
+  return "a job can have either delayMs or at, not both";
+}

@@ -1,0 +1,518 @@
+/** The commands and queries for queues and workers. */
+
+import {
+  integer,
+  NO_PROBLEMS,
+  oneOf,
+  optional,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
+import type { Rule } from "../../raft/util/check-options.ts";
+import { arrayOf, fields, pack, unpack, variants } from "../../raft/codec/rules.ts";
+import type { Fields, Variant } from "../../raft/codec/rules.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import {
+  dataRule,
+  jobIdRule,
+  MAX_DELAY_MS,
+  problemOfTime,
+  queueRule,
+  timeRules,
+} from "./job-operations.ts";
+import type { JobLimits, JobPriority } from "./job-operations.ts";
+import { leaseRequest } from "./leases.ts";
+import type { Bare } from "./results.ts";
+import type { ScheduleStatus } from "./schedules.ts";
+import { adviceForAll, excessOf, operationList } from "./transactions.ts";
+import type { TransactionOperation } from "./transactions.ts";
+import { textUpTo } from "./values.ts";
+
+/** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
+export const MAX_CONCURRENCY = 1_000;
+
+/** Maximum number of workers in one `attendance`. */
+export const MAX_ATTENDANCE = 100;
+
+/** Number of dead letters at which a queue stops to start jobs. */
+export const MAX_DEAD_LETTERS = 1_000;
+
+/** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
+export const MAX_REASON_LENGTH = 1_000;
+
+/** Maximum number of finished jobs that a queue keeps, and their maximum size in bytes. */
+export const MAX_KEPT_JOBS = 10_000;
+export const MAX_KEPT_BYTES: number = 32 * 2 ** 20;
+
+/** Maximum length of the progress that a handler reports, as JSON text in UTF-16 code units. */
+export const MAX_REPORT_LENGTH = 1_000;
+
+/** All states of a job. */
+export const JOB_STATES = [
+  "waiting",
+  "delayed",
+  "running",
+  "dead",
+  "done",
+  "undone",
+  "cancelled",
+] as const;
+
+/** The state of a job; see `KvJobInfo.state`. */
+export type JobState = (typeof JOB_STATES)[number];
+
+/** The states of a job that never runs again. */
+export type FinishedState = "done" | "undone" | "cancelled";
+
+export const rateRules = { max: integer(1), perMs: integer(1, MAX_DELAY_MS) };
+
+/** The rules of the settings of a queue. */
+export const settingsRules = {
+  /** Number of failed attempts after which a job becomes a dead letter. */
+  maxAttempts: integer(1, 1_000),
+  /** The back-off in milliseconds after the first failed attempt. It doubles with each further one, up to `maxMs`. */
+  baseMs: integer(1, MAX_DELAY_MS),
+  maxMs: integer(1, MAX_DELAY_MS),
+  /** Maximum number of jobs that run at the same time. */
+  maxRunning: integer(1, 10_000),
+  /** At most `max` jobs start within any `perMs` milliseconds. By default, there is no limit. */
+  rateLimit: optional(fields(rateRules)),
+  /** Time in milliseconds after which the worker ends an attempt. By default, there is no limit. */
+  timeoutMs: optional(integer(1, MAX_DELAY_MS)),
+  /** Number of finished jobs that are kept, their size in bytes, and their age in milliseconds. */
+  keepJobs: integer(0, MAX_KEPT_JOBS),
+  keepBytes: integer(0, MAX_KEPT_BYTES),
+  keepMs: integer(1, MAX_DELAY_MS),
+};
+
+/** The settings of a queue. */
+export type QueueSettings = Fields<typeof settingsRules>;
+
+/** The settings of a queue that was never configured. */
+export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
+  maxAttempts: 5,
+  baseMs: 1_000,
+  maxMs: 3_600_000,
+  maxRunning: 100,
+  rateLimit: undefined,
+  timeoutMs: undefined,
+  keepJobs: 1_000,
+  keepBytes: 4 * 2 ** 20,
+  keepMs: 86_400_000,
+});
+
+/** Returns the rule for the change of a setting: `undefined` keeps its value, and `null` selects its default. */
+export function changeOf<Value>(rule: Rule<Value>): Rule<Value | null | undefined> {
+  const check: Rule = (name, value) => (value === null ? NO_PROBLEMS : rule(name, value));
+  return optional(
+    Object.assign(check, rule, {
+      pack: (value: unknown) => (value === null ? null : pack(rule, value)),
+      unpack: (packed: unknown) => (packed === null ? null : unpack(rule, packed)),
+    }) as Rule<Value | null>,
+  );
+}
+
+const changeRules = Object.fromEntries(
+  Object.entries<Rule>(settingsRules).map(([name, rule]) => [name, changeOf(rule)]),
+) as { readonly [Name in keyof QueueSettings]-?: Rule<QueueSettings[Name] | null | undefined> };
+
+/** Changes of the settings of a queue. */
+export type SettingsChanges = Fields<typeof changeRules>;
+
+/** The number of a claim. If the worker does not have it any more, its end has no effect. */
+const claim = integer(1);
+const reason = textUpTo(MAX_REASON_LENGTH);
+
+const endTypes = {
+  /** The handler has returned. The operations take effect together with the end. If one is refused, the attempt has failed. */
+  done: {
+    claim,
+    operations: operationList,
+    /** The JSON text of the value that the handler has returned, or else the reason why this value cannot be stored. */
+    result: optional(dataRule),
+    resultProblem: optional(reason),
+  },
+  /** The attempt has failed. The job runs again, unless it has had too many attempts. */
+  failed: { claim, reason },
+  /** The job becomes a dead letter. If it has recorded progress, it is undone before, unless the end is final. */
+  dead: { claim, reason, isFinal: trueOrFalse },
+  /** The progress of the job was undone. The job has ended. */
+  undone: { claim },
+  /** The job runs again, and the attempt does not count. */
+  returned: { claim },
+  /** The job runs again after a time in milliseconds, and keeps its key. The attempt does not count. */
+  postponed: { claim, delayMs: integer(0, MAX_DELAY_MS) },
+};
+
+const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
+
+/** The end of a claimed job. */
+export type JobEnd = Variant<typeof endTypes>;
+
+const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
+
+/** The progress that the handler of a claimed job has reported, as JSON text. */
+export type JobReport = Fields<typeof reportRules>;
+
+export const jobCommands = {
+  /** Changes the settings of a queue that are given. */
+  "configure-queue": command({
+    fields: { queue: queueRule, ...changeRules },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "use-reserve",
+  }),
+  /** Stops a queue from starting jobs, or lets it continue. */
+  "pause-queue": command({
+    fields: { queue: queueRule, isPaused: trueOrFalse },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /**
+   * Registers a worker. It gets jobs of the queue as long as fewer than `concurrency` are claimed by it. If the worker exists, only
+   * its `concurrency` changes; with 0, it gets no more jobs. The status is "lost" if the lease has ended, "refused" if the number
+   * was used before, also for another queue, or "overloaded" if too much belongs to the lease.
+   */
+  work: command({
+    fields: { ...leaseRequest, queue: queueRule, concurrency: integer(0, MAX_CONCURRENCY) },
+    result: resultOf<Bare<"ok" | "lost" | "refused" | "overloaded">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Saves the progress of a claimed job: a text that the next attempt gets. With a new `step`, the present attempt counts as the first one. */
+  record: command({
+    fields: { ...leaseRequest, claim, progress: dataRule, step: optional(textUpTo(64)) },
+    result: resultOf<Bare<"ok" | "lost">>(),
+    whenDiskIsFull: "use-reserve",
+  }),
+  /** Saves what handlers have reported about their progress. It is only shown. Reports of claims that have ended are ignored. */
+  report: command({
+    fields: { ...leaseRequest, reports: arrayOf(fields(reportRules), MAX_CONCURRENCY) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
+  }),
+  /** Ends jobs of a worker, in this order, with at most 1,024 operations together. The result has a status for each. */
+  finish: command({
+    fields: { ...leaseRequest, ends: endList },
+    problem: ({ ends }) => excessOf(writesOf(ends).length),
+    result: resultOf<{ readonly status: "finished"; readonly ends: readonly EndResult[] }>(),
+    // Work that has begun goes on, so that queues can become empty.
+    whenDiskIsFull: ({ ends }) =>
+      adviceForAll(writesOf(ends)) === "accept" ? "accept" : "use-reserve",
+  }),
+  /** Removes a worker. Its jobs run elsewhere, and the attempt does not count. A `work` that arrives later is refused. */
+  leave: command({
+    fields: leaseRequest,
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /**
+   * Says which workers are away, because they do not ask for their jobs. They get no more, and their claims after `awayAfter` are returned
+   * without counting the attempt. A worker without `awayAfter` is back. Only the leader sends it.
+   */
+  attendance: command({
+    fields: {
+      workers: arrayOf(
+        fields({ ...leaseRequest, awayAfter: optional(integer(0)) }),
+        MAX_ATTENDANCE,
+      ),
+    },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Runs the dead letters with this id again, or all of them, except for those whose id another job uses. It works in parts, like `delete-dead-letters`. */
+  redrive: command({
+    fields: {
+      queue: queueRule,
+      id: optional(jobIdRule),
+      after: optional(integer(0)),
+      until: optional(integer(0)),
+    },
+    result: resultOf<{ readonly status: "redriven" } & Omit<Deletion, "status" | "kept">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Changes the time of the jobs with an id that do not run. */
+  reschedule: command({
+    fields: { queue: queueRule, id: jobIdRule, ...timeRules },
+    problem: problemOfTime,
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Cancels the jobs with an id. A running one keeps its claim until its worker ends it. Recorded progress is undone. */
+  "cancel-job": command({
+    fields: { queue: queueRule, id: jobIdRule },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Deletes the jobs and dead letters with an id. A running job keeps its claim until its worker ends it. */
+  "delete-job": command({
+    fields: { queue: queueRule, id: jobIdRule },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /**
+   * Deletes the oldest dead letters after a position. Each command handles at most 1,000, or about 1 MiB. The result says how to continue. Other jobs with
+   * the same ids remain.
+   */
+  "delete-dead-letters": command({
+    fields: {
+      queue: queueRule,
+      /** Whether to delete dead letters with progress, too. It is not undone then. */
+      withProgress: trueOrFalse,
+      /** The value of `after` in the result of the previous command, or 0. */
+      after: integer(0),
+      /** The value of `until` in that result. Default: the position of the latest dead letter. */
+      until: optional(integer(0)),
+    },
+    result: resultOf<Deletion>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Deletes waiting and delayed jobs in order of their ids. Each command reads at most 1,000, or about 1 MiB. */
+  "empty-queue": command({
+    fields: {
+      queue: queueRule,
+      /** Whether to delete jobs that are running or have progress, too. It is not undone then. */
+      withBegun: trueOrFalse,
+      /** The value of `next` in the result of the previous command. Default: all ids that the queue has now. */
+      after: optional(jobIdRule),
+      until: optional(jobIdRule),
+    },
+    result: resultOf<{
+      readonly status: "emptied";
+      readonly count: number;
+      readonly kept: number;
+      readonly next: Readonly<Record<"after" | "until", string>> | undefined;
+    }>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Deletes the settings, counters and finished jobs of a queue, and the queue itself unless it has workers, jobs or dead letters. */
+  "remove-queue": command({
+    fields: { queue: queueRule },
+    result: resultOf<Bare<"ok" | "not-found">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Subscribes a queue to a topic, or ends the subscription. The status is "full" if 100 queues are subscribed. */
+  subscribe: command({
+    fields: { topic: queueRule, queue: queueRule, isSubscribed: trueOrFalse },
+    result: resultOf<Bare<"ok" | "full">>(),
+    whenDiskIsFull: ({ isSubscribed }) => (isSubscribed ? "use-reserve" : "accept"),
+  }),
+};
+
+export type JobCommand = CommandIn<typeof jobCommands>;
+
+/** Identifies a worker. */
+export type WorkerId = Fields<typeof leaseRequest>;
+
+/** The result of one end in a `finish`. */
+export type EndResult =
+  /** "lost": the worker did not have this claim any more, or the job was cancelled or deleted. So its result has no effect. */
+  | { readonly status: "ok" | "lost" }
+  /** The job was done, but one of its operations was refused. Only the failed attempt has taken effect. */
+  | { readonly status: "refused"; readonly reason: string };
+
+/** The result of a deletion of dead letters. If `after` is lower than `until`, there may be more of them. */
+export interface Deletion {
+  readonly status: "deleted";
+  readonly count: number;
+  /** Number of dead letters that remain because they have progress. */
+  readonly kept: number;
+  readonly after: number;
+  readonly until: number;
+}
+
+/** Returns the operations of all jobs that are done. */
+export function writesOf(ends: readonly JobEnd[]): readonly TransactionOperation[] {
+  return ends.flatMap((end) => (end.type === "done" ? end.operations : []));
+}
+
+/** Maximum number of items in the answer. */
+const limit = integer(1, 1_000);
+
+export const jobQueries = {
+  /**
+   * Asks for the jobs that a worker has claimed after the highest claim that it knows, or 0. If there are none, the answer waits for the
+   * next one, or until the worker must abort a job. `aborts` is the number in the previous answer.
+   */
+  worker: { ...leaseRequest, after: integer(0), aborts: optional(integer(0)) },
+  /** Asks for the dead letters of a queue, beginning after a position. */
+  "dead-letters": {
+    queue: queueRule,
+    /** The `position` of the previous answer, or 0. */
+    after: integer(0),
+    /** Whether the answer waits for the next dead letter if there are none. */
+    wait: trueOrFalse,
+  },
+  /** Asks for the queues after a name, in order of their names, or only for one `queue`. */
+  queues: { after: optional(queueRule), limit, queue: optional(queueRule) },
+  /** Asks for the jobs of a queue in a state, or else for all that are waiting, delayed or running. `after` is `next` of the previous answer. */
+  jobs: {
+    queue: queueRule,
+    after: optional(jobIdRule),
+    limit,
+    state: optional(oneOf(...JOB_STATES)),
+  },
+  /** Asks for the job with an id. With `since` of an earlier answer, waits until that job or a later one with its id has ended. */
+  job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
+  /** Asks for the schedules after a name, in order of their names. */
+  schedules: { after: optional(queueRule), limit },
+  /** Asks for the subscriptions of the topics after a name, in order of these names. There are no more if the answer is empty. */
+  subscriptions: { after: optional(queueRule) },
+};
+
+export type QueryForJobs<Type extends keyof typeof jobQueries = keyof typeof jobQueries> = Variant<
+  typeof jobQueries,
+  Type
+>;
+
+/** A job that a worker has claimed. */
+export interface ClaimedJob {
+  /** Numbers rise with each claim of a worker. */
+  readonly claim: number;
+  readonly id: string;
+  /** JSON text. */
+  readonly data: string;
+  readonly key: string | undefined;
+  /** Number of the present attempt, beginning with 1. */
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  /** The last text that `record` has saved for the job. */
+  readonly progress: string | undefined;
+  /** Whether the progress must be undone, because the job has failed too often. */
+  readonly isUndoing: boolean;
+  /** Time in milliseconds after which the worker must end the attempt. */
+  readonly timeoutMs: number | undefined;
+  /** Identifies the job among those of all queues and all times. */
+  readonly identity: string;
+}
+
+/** The news for a worker. */
+export interface WorkerNews {
+  /** `undefined` if the worker does not exist. */
+  readonly jobs: readonly ClaimedJob[] | undefined;
+  /** The claims of the worker whose jobs were cancelled or deleted. */
+  readonly aborted?: readonly number[];
+  /** Number of such claims since the worker exists. */
+  readonly aborts?: number;
+}
+
+/** The step that a saga executes or undoes, and the failure because of which it is undone. */
+export interface SagaPosition {
+  readonly step: string;
+  readonly cause: string | undefined;
+}
+
+/** A job that has failed for the last time. */
+export interface DeadLetter {
+  readonly id: string;
+  /** JSON text. */
+  readonly data: string;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  readonly group: string | undefined;
+  readonly reason: string;
+  /** Number of attempts. */
+  readonly attempt: number;
+  readonly progress: string | undefined;
+  readonly saga: SagaPosition | undefined;
+  /** Whether the progress was being undone. */
+  readonly isUndoing: boolean;
+  /** The moment in milliseconds since 1970 at which the job became a dead letter, by the wall clock of its last worker. */
+  readonly diedAt: number;
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+  /** Whether a later job had the same id. */
+  readonly isSuperseded: boolean;
+  /** The last progress that its handler has reported. */
+  readonly report?: string | undefined;
+}
+
+/** A part of the dead letters of a queue, the oldest first. */
+export interface DeadLetterList {
+  /** Pass it as `after` to continue. */
+  readonly position: number;
+  readonly letters: readonly DeadLetter[];
+}
+
+/** A queue with its settings and the numbers of its jobs. */
+export interface QueueStatus extends QueueSettings {
+  readonly name: string;
+  /** Whether the queue is paused. It also starts no jobs while it has 1,000 dead letters. */
+  readonly isPaused: boolean;
+  /** Number of jobs that could run now, or that wait for another job with the same key or id. */
+  readonly waiting: number;
+  /** Number of jobs that are not due yet, or wait for their next attempt. */
+  readonly delayed: number;
+  readonly running: number;
+  /** Number of dead letters. */
+  readonly dead: number;
+  /** Number of jobs that have finished since the queue was created. */
+  readonly finished: number;
+  /** Number of sagas that were undone since the queue was created. */
+  readonly undone: number;
+  /** Number of workers that can run further jobs. */
+  readonly freeWorkers: number;
+  /** Number of all workers. */
+  readonly workers: number;
+}
+
+/** A job in any state. `data`, `report` and `result` are JSON texts. All times except `at` and `epoch` are cluster times in milliseconds. */
+export interface JobStatus {
+  readonly id: string;
+  readonly state: JobState;
+  readonly data: string;
+  /** Since when the job has its state, or when it becomes due if it is delayed. An appointment has `at` instead. */
+  readonly time: number;
+  /** The moment in milliseconds since 1970 at which an appointment becomes due. */
+  readonly at?: number | undefined;
+  readonly addedAt?: number | undefined;
+  /** The start of the last attempt of a job that has finished. */
+  readonly startedAt?: number | undefined;
+  /** The moment in milliseconds since 1970 that the cluster time 0 stands for, by the wall clock of the worker. */
+  readonly epoch?: number | undefined;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  /** Number of attempts that were counted so far. */
+  readonly attempt: number;
+  /** The machine and the process that run the job, or have finished it. */
+  readonly host?: string | undefined;
+  readonly process?: number | undefined;
+  readonly report: string | undefined;
+  readonly result?: string | undefined;
+  readonly resultProblem?: string | undefined;
+  /** The reason of the last failure. */
+  readonly error?: string | undefined;
+  readonly isSuperseded?: boolean | undefined;
+  readonly group: string | undefined;
+}
+
+/** A part of the jobs of a queue. It can have fewer jobs than its limit, or none, although more follow. */
+interface JobList {
+  /** The current cluster time in milliseconds. */
+  readonly time: number;
+  readonly jobs: readonly JobStatus[];
+  /** Pass it as `after` to continue. `undefined` at the end of the list. */
+  readonly next: string | undefined;
+}
+
+/** The job with an id. */
+interface FoundJob {
+  /** The current cluster time in milliseconds. */
+  readonly time: number;
+  readonly job: JobStatus | undefined;
+  /** If the job has not ended: pass it in the next query, to wait for the last job that was added with this id. */
+  readonly since: number | undefined;
+}
+
+/** A queue that gets the messages of a topic. */
+export interface Subscription {
+  readonly topic: string;
+  readonly queue: string;
+}
+
+export type AnswerOfJobs =
+  | ({ readonly type: "worker" } & WorkerNews)
+  | ({ readonly type: "dead-letters" } & DeadLetterList)
+  | { readonly type: "queues"; readonly queues: readonly QueueStatus[] }
+  | ({ readonly type: "jobs" } & JobList)
+  | ({ readonly type: "job" } & FoundJob)
+  | { readonly type: "subscriptions"; readonly subscriptions: readonly Subscription[] }
+  | { readonly type: "schedules"; readonly schedules: readonly ScheduleStatus[] };

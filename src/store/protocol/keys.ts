@@ -1,0 +1,237 @@
+/** The operations on keys, and the queries for them. An operation is a command of its own, or a part of a transaction. */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
+import {
+  integer,
+  must,
+  optional,
+  trueOrFalse,
+  validateOptions,
+} from "../../raft/util/check-options.ts";
+import type { Rule } from "../../raft/util/check-options.ts";
+import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { KvOperationResult } from "./results.ts";
+import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
+import type { StoredValue } from "./values.ts";
+
+/** Maximum lifetime of a key in milliseconds: 100 years. */
+export const MAX_KEY_TTL_MS: number = 100 * 365 * 24 * 60 * 60 * 1_000;
+
+/**
+ * The expected state of a key: the key does not exist, has this value, or was last written at this log index. The
+ * index identifies a write only within one cluster: in another cluster, or after restoring a backup, a different write
+ * can have the same index.
+ */
+export type Expectation<Value = StoredValue> =
+  | { readonly type: "absent" }
+  | { readonly type: "value"; readonly value: Value }
+  | { readonly type: "index"; readonly index: LogIndex };
+
+/** Requires that a key has the expected state. */
+export interface Condition<Value = StoredValue> {
+  readonly key: string;
+  readonly expected: Expectation<Value>;
+}
+
+/** Reads a key at this position of the log. This is only useful in a transaction: a `GetQuery` does not need the log. */
+interface GetOperation {
+  readonly type: "get";
+  readonly key: string;
+}
+
+/** The option of operations that overwrite or remove a value. */
+export interface Change {
+  /**
+   * Whether the result contains the value that the key had before. Default false, because values can be large. The
+   * result of an operation that changes nothing, for example after a mismatch, always contains the current value.
+   */
+  readonly previous?: boolean | undefined;
+}
+
+/** Says when a key is deleted by itself. It has at most one of these properties, and none if the key is permanent. */
+export interface Expiry {
+  /** Lifetime of the key in milliseconds, from 1 up to 100 years. */
+  readonly ttlMs?: number | undefined;
+  /** The key is deleted when this lease ends. */
+  readonly lease?: LeaseReference | undefined;
+}
+
+/** Refers to a lease. */
+interface LeaseReference {
+  /** Log index of the command that has granted the lease. */
+  readonly id: LogIndex;
+}
+
+/** Sets the value of a key, whether it exists or not. Replaces its expiry. */
+interface PutOperation<Value = StoredValue> extends Change, Expiry {
+  readonly type: "put";
+  readonly key: string;
+  readonly value: Value;
+}
+
+/** Deletes a key. Succeeds even if the key does not exist. */
+interface DeleteOperation extends Change {
+  readonly type: "delete";
+  readonly key: string;
+}
+
+/**
+ * Sets or deletes a key if its current state matches `expected`. Otherwise nothing changes, and the result contains the
+ * current value. Replaces the expiry of the key. A key that is deleted must not have one.
+ */
+interface CompareAndSetOperation<Value = StoredValue> extends Change, Expiry {
+  readonly type: "compare-and-set";
+  readonly key: string;
+  readonly expected: Expectation<Value>;
+  /** `undefined` deletes the key. */
+  readonly value?: Value | undefined;
+}
+
+/** Appends to a string or to bytes. If the key does not exist, `value` becomes its value. Keeps the expiry of the key. */
+interface AppendOperation extends Change {
+  readonly type: "append";
+  readonly key: string;
+  readonly value: string | Uint8Array;
+}
+
+/** Adds `by` to a number. Both must be safe integers. A key that does not exist counts as 0. Keeps the expiry of a key that exists. */
+interface IncrementOperation {
+  readonly type: "increment";
+  readonly key: string;
+  readonly by: number;
+  /** Lifetime of the key in milliseconds if this operation creates it. */
+  readonly ttlMs?: number | undefined;
+}
+
+/** An operation on a single key. */
+export type KvOperation<Value = StoredValue> =
+  | GetOperation
+  | PutOperation<Value>
+  | DeleteOperation
+  | CompareAndSetOperation<Value>
+  | AppendOperation
+  | IncrementOperation;
+
+const key = ruleOf(keyFrom);
+const value = ruleOf(valueFrom);
+const previous = optional(trueOrFalse);
+const safeInteger = must<number>("a safe integer", Number.isSafeInteger);
+const expected = variants({ absent: {}, value: { value }, index: { index: safeInteger } });
+const positive = integer(1);
+const leaseId: Rule<number> = (_, id) => positive("the id of the lease", id);
+const expiry = {
+  ttlMs: optional(integer(1, MAX_KEY_TTL_MS)),
+  lease: optional(fields({ id: leaseId })),
+};
+
+/** The rules of a `Condition`. */
+export const condition = { key, expected };
+
+const result = resultOf<KvOperationResult>();
+
+/** Maximum length of a value with a lease that may use the reserve of a full disk, such as the registration of a service. */
+const MAX_LEASED_LENGTH = 1024;
+
+/** The declarations of the types above. These types are public, so they are written out for the people who read them. */
+export const keyOperations = {
+  get: command({ fields: { key }, result, whenDiskIsFull: "accept" }),
+  put: command({
+    fields: { key, value, previous, ...expiry },
+    problem: problemOfExpiry,
+    result,
+    whenDiskIsFull: adviceForWrite,
+  }),
+  delete: command({ fields: { key, previous }, result, whenDiskIsFull: "accept" }),
+  "compare-and-set": command({
+    fields: { key, expected, value: optional(value), previous, ...expiry },
+    problem: problemOfExpiry,
+    result,
+    whenDiskIsFull: adviceForWrite,
+  }),
+  append: command({
+    fields: { key, value: ruleOf(appendableFrom), previous },
+    result,
+    whenDiskIsFull: "refuse",
+  }),
+  increment: command({
+    fields: { key, by: safeInteger, ttlMs: expiry.ttlMs },
+    result,
+    whenDiskIsFull: "refuse",
+  }),
+};
+
+/** The fields of an operation that sets a key, or deletes it if there is no value. */
+type Write = Pick<CompareAndSetOperation, "value" | keyof Expiry>;
+
+function problemOfExpiry(write: Write): string | undefined {
+  const { ttlMs, lease } = write;
+  if (ttlMs !== undefined && lease !== undefined)
+    return "a key can have either ttlMs or a lease, not both";
+  const isDeleted = write.value === undefined && (ttlMs ?? lease) !== undefined;
+  return isDeleted ? "a key without a value cannot expire" : undefined;
+}
+
+function adviceForWrite(write: Write): FullDiskAdvice {
+  if (write.value === undefined) return "accept";
+  const isSmall = lengthOf(write.value) <= MAX_LEASED_LENGTH;
+  return write.lease !== undefined && isSmall ? "use-reserve" : "refuse";
+}
+
+/** Maximum value of `limit`. */
+const MAX_RANGE_LIMIT = 1000;
+
+/**
+ * Maximum total length of the keys and values in the answer to a range query, in bytes or characters. The answer can
+ * exceed it only if it has a single entry.
+ */
+export const MAX_RANGE_BYTES: number = 256 * 1024;
+
+/** Reads a single key. */
+interface GetQuery {
+  readonly type: "get";
+  readonly key: string;
+}
+
+/**
+ * Selects keys by their position in the order of UTF-16 code units. Like a key, a bound must not contain a lone
+ * surrogate.
+ */
+export interface RangeOptions {
+  /** First key, inclusive. Default: the first key of the store. */
+  readonly start?: string | undefined;
+  /** End of the range, exclusive. Default: the range includes the last key of the store. */
+  readonly end?: string | undefined;
+  /** Maximum number of keys in the result, from 1 to 1000. Default 100. */
+  readonly limit?: number | undefined;
+  /** Whether to return the keys in descending order, starting from the end of the range. Default false. */
+  readonly reverse?: boolean | undefined;
+}
+
+/** Reads the keys of a range. See `KvRange.more` for how to continue after an incomplete answer. */
+export interface RangeQuery extends RangeOptions {
+  readonly type: "range";
+  readonly limit: number;
+  readonly reverse: boolean;
+}
+
+/** A query for a key or a range, for `RaftNode.read` on a member that runs `kvStore`. */
+export type KvQuery = GetQuery | RangeQuery;
+
+/** A bound need not be a valid key: it can be empty, or longer than a key. */
+const bound = optional(must<string>("a string without a lone surrogate", isWellFormed));
+
+export const keyQueries = {
+  get: { key: ruleOf(keyFrom) },
+  range: { start: bound, end: bound, limit: integer(1, MAX_RANGE_LIMIT), reverse: trueOrFalse },
+};
+
+/** Checks the options of a range and adds the defaults. Throws `RAFT_INVALID_COMMAND`. */
+export function rangeQuery(range: RangeOptions): RangeQuery {
+  const problems = validateOptions("range", range, keyQueries.range);
+  if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
+  const { start, end, limit = 100, reverse = false } = range;
+  return { type: "range", start, end, limit, reverse };
+}

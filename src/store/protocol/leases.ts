@@ -1,0 +1,99 @@
+/** The commands for leases, and the query that lists them. */
+
+import type { Variant } from "../../raft/codec/rules.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { integer, optional } from "../../raft/util/check-options.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import type { Bare } from "./results.ts";
+import { textUpTo } from "./values.ts";
+
+/** The TTL of a lease in milliseconds: from 2 seconds to 24 hours. */
+export const leaseTtlRule = integer(2_000, 24 * 60 * 60 * 1_000);
+
+/** Identifies a worker, or a request for a lock. */
+export const leaseRequest = {
+  /** The lease of the client. When it ends, the lock is released, and the worker is lost. */
+  lease: integer(1),
+  /** A number that the client chooses. It must not be used twice with the same lease. The lease stores the number after it. */
+  request: integer(1, Number.MAX_SAFE_INTEGER - 1),
+};
+
+export const leaseCommands = {
+  /** Creates a lease. Its id is the log index of this command. */
+  "grant-lease": command({
+    fields: {
+      /** The lease ends if it is not renewed for this long, in milliseconds. */
+      ttlMs: leaseTtlRule,
+      /** The name of the machine that holds the lease, for operators. */
+      host: textUpTo(255),
+      /** The id of the process that holds the lease, for operators. */
+      process: integer(0),
+      /** The time of its wall clock in milliseconds since 1970. */
+      wallTime: integer(0),
+    },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Postpones the end of a lease. */
+  "renew-lease": command({
+    fields: {
+      lease: integer(1),
+      /**
+       * The lowest number of an `acquire` that has neither been answered nor released. Lower numbers are refused from now
+       * on, except for requests that hold a lock or wait for one.
+       */
+      lowestRequest: integer(1),
+    },
+    result: resultOf<Bare<"ok" | "lost">>(),
+    whenDiskIsFull: "accept",
+    // Each client renews its lease now and then. A write of its own for each renewal would delay all other writes.
+    canWait: true,
+  }),
+  /** Ends a lease before its deadline. Has no effect if it has ended. */
+  "end-lease": command({
+    fields: { lease: integer(1) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Like `end-lease`, for the lease of any client. Only operators may send it, and the leader logs it. */
+  "revoke-lease": command({
+    fields: { lease: integer(1) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Changes nothing itself, but everything that is due expires before it, as before every command. Only the leader sends it. */
+  tick: command({ fields: {}, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
+};
+
+export type GrantLeaseCommand = CommandIn<typeof leaseCommands, "grant-lease">;
+
+export const leaseQueries = {
+  /** Lists leases in the order of their ids as text. An answer can have fewer than `limit`. Only an empty one ends the list. */
+  leases: { after: optional(integer(1)), limit: integer(1, 1000) },
+};
+
+export type LeaseQuery = Variant<typeof leaseQueries>;
+
+/** A lease that has not ended. */
+export interface KvListedLease {
+  /** The id, for `revokeLease`. */
+  readonly id: LogIndex;
+  /** The name of the machine that holds the lease. */
+  readonly host: string;
+  /** The id of the process that holds the lease. */
+  readonly process: number;
+  /** The lease ends if it is not renewed for this long, in milliseconds. */
+  readonly ttlMs: number;
+  /** Number of its keys. */
+  readonly keys: number;
+  /** Number of its requests that hold a lock or wait for one. */
+  readonly locks: number;
+  /** Number of its workers of queues. */
+  readonly workers: number;
+}
+
+export interface AnswerOfLeases {
+  readonly type: "leases";
+  readonly leases: readonly KvListedLease[];
+}

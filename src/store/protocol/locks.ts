@@ -1,0 +1,111 @@
+/** The commands and queries for locks and semaphores. */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import { integer, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
+import { fields } from "../../raft/codec/rules.ts";
+import type { Fields } from "../../raft/codec/rules.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import { leaseRequest } from "./leases.ts";
+import type { Bare } from "./results.ts";
+import { nameAfter } from "./values.ts";
+
+/** Names of locks follow the rules for keys. */
+export const nameRule = nameAfter("");
+
+/** Identifies a request for a lock. */
+const requestId = { name: nameRule, ...leaseRequest };
+
+export const lockCommands = {
+  /** Requests a lock. A copy of the command returns the current state of the request and changes nothing. */
+  acquire: command({
+    fields: {
+      ...requestId,
+      /** The holders in the mode "read" share the lock. The mode "write" is exclusive. */
+      mode: oneOf("read", "write"),
+      /** For semaphores: the maximum number of holders from now on, with the mode "read". By default, there is no maximum. */
+      permits: optional(integer(1)),
+      /** Whether to wait if the lock is taken. */
+      wait: trueOrFalse,
+    },
+    result: resultOf<{ readonly status: "requested"; readonly state: RequestState }>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Releases a lock or stops waiting for it. If the `acquire` has not arrived yet, it will be refused. */
+  release: command({ fields: requestId, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
+};
+
+export type RequestId = Fields<typeof requestId>;
+export type AcquireCommand = CommandIn<typeof lockCommands, "acquire">;
+export type LockMode = AcquireCommand["mode"];
+
+/** The result of `acquire`, and the state of a request. */
+export type RequestState =
+  /** `token` is the fencing token, as in `LockEntry`. */
+  | { readonly status: "granted"; readonly token: LogIndex }
+  | {
+      readonly status:
+        /** The request is in the queue. */
+        | "waiting"
+        /** The request does not exist any more, because it was released or its lease has ended. */
+        | "gone"
+        /** The lock is taken, and the request does not wait. */
+        | "taken"
+        /** The lease has ended. */
+        | "lost"
+        /** The number was used before, or is lower than those of all open requests. The client must use a new one. */
+        | "refused"
+        /** 10,000 requests wait for the lock, or 20,000 things belong to the lease. */
+        | "overloaded";
+    };
+
+export const lockQueries = {
+  /** Asks for holders and waiting requests. */
+  locks: {
+    /** Default: all locks. */
+    name: optional(nameRule),
+    /** Begins after this request, which need not exist any more. Default: the first one. */
+    after: optional(fields(requestId)),
+    /** Maximum number of entries. */
+    limit: integer(1, 1000),
+  },
+  /** Asks for the state of a request. As long as it waits for its lock, the answer waits, too. */
+  request: requestId,
+};
+
+/** Selects entries. */
+export type LockQuery = Fields<typeof lockQueries.locks>;
+
+/** A request that holds a lock or waits for it. */
+export interface LockEntry {
+  /** The name of the lock. */
+  readonly name: string;
+  /** The id of the lease of the client, and the number of the request within this lease. */
+  readonly lease: LogIndex;
+  readonly request: number;
+  readonly mode: LockMode;
+  /** Log index of the `acquire`. Waiting requests are served in this order. */
+  readonly index: LogIndex;
+  /** Cluster time in milliseconds since which the request holds the lock or waits for it. */
+  readonly since: number;
+  /**
+   * The fencing token of a holder: the log index of the grant. It is higher than those of all earlier exclusive holders, and an
+   * exclusive holder has a higher one than all earlier holders. Holders that share the lock have the same token, that of the first of
+   * them. So a resource that rejects lower tokens than the last one accepts all present holders. `undefined` while the request waits.
+   */
+  readonly token: LogIndex | undefined;
+  /** The machine and the process that hold the lease. */
+  readonly host: string;
+  readonly process: number;
+}
+
+/** A part of all holders and waiting requests. */
+interface LockList {
+  /** Cluster time in milliseconds of the last command. The entries have the same clock. */
+  readonly time: number;
+  readonly entries: readonly LockEntry[];
+}
+
+export type AnswerOfLocks =
+  | ({ readonly type: "locks" } & LockList)
+  | { readonly type: "request"; readonly state: RequestState };

@@ -1,0 +1,105 @@
+/**
+ * The calls of machines. A client sends a `call`. The leader runs the command of the machine, and proposes its `effects` instead, under the
+ * same number of the client's session. So no other member runs the code of an application.
+ */
+
+import { createHash } from "node:crypto";
+import { anyText, arrayOf, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import type { Accepted } from "../../raft/codec/rules.ts";
+import { must, optional } from "../../raft/util/check-options.ts";
+import { command, resultOf } from "./declarations.ts";
+import { isDataText } from "./plain-data.ts";
+import { adviceForAll, excessOf, MAX_TRANSACTION_ITEMS, operationList } from "./transactions.ts";
+import { isStoredText, keyFrom, lengthOf, sameValue, textUpTo, valueFrom } from "./values.ts";
+import type { StoredValue } from "./values.ts";
+
+/** Maximum number of arguments of a command or a query. */
+const MAX_ARGUMENTS = 64;
+
+/** Maximum length of a value that an entry repeats. Of a longer one it has the hash. */
+const MAX_REPEATED_LENGTH = 64;
+
+const value = optional(ruleOf(valueFrom));
+const name = textUpTo(256);
+const target = { machine: name, name, arguments: arrayOf(value, MAX_ARGUMENTS) };
+
+const readRule = fields({
+  key: ruleOf(keyFrom),
+  value,
+  digest: optional(must<Uint8Array>("bytes", (given) => given instanceof Uint8Array)),
+});
+
+/** A key that a command has read, with its value or the hash of its value. If both are missing, the key did not exist. */
+export type Read = Accepted<typeof readRule>;
+
+const outcome = variants({
+  returned: { value },
+  /** `fields` is an object with the plain fields of the error. */
+  thrown: { name: anyText, message: anyText, fields: value },
+});
+
+/** The end of a command or a query. */
+export type CallOutcome = Accepted<typeof outcome>;
+
+/** The result of an entry that had no effect, because the command must run again. Sessions do not remember it, and clients never get it. */
+export const AGAIN = Object.freeze({ status: "again" } as const);
+
+export type CallResult =
+  | { readonly status: "ended"; readonly outcome: CallOutcome }
+  /** The store has refused an operation of the command, so nothing has changed. */
+  | { readonly status: "aborted"; readonly isFull: boolean; readonly reason: string }
+  | typeof AGAIN;
+
+const effects = {
+  reads: arrayOf(readRule, MAX_TRANSACTION_ITEMS),
+  operations: operationList,
+  outcome,
+};
+
+export const machineCommands = {
+  /** Calls a command. The ids of its jobs begin with `id`. If this entry reaches the log unchanged, its result is `AGAIN`. */
+  call: command({
+    fields: { ...target, id: name },
+    result: resultOf<CallResult>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Executes the operations if all keys that were read still have their values. Otherwise its result is `AGAIN`. */
+  effects: command({
+    fields: effects,
+    problem: ({ reads, operations }) => excessOf(reads.length + operations.length),
+    result: resultOf<CallResult>(),
+    whenDiskIsFull: ({ operations }) => adviceForAll(operations),
+  }),
+};
+
+export const machineQueries = { call: target };
+
+export interface CallAnswer {
+  readonly type: "call";
+  readonly outcome: CallOutcome;
+}
+
+/** Describes the value that a command has read. */
+export function readOf(key: string, found: StoredValue | undefined): Read {
+  const isLong = found !== undefined && lengthOf(found) > MAX_REPEATED_LENGTH;
+  // The leader refuses a command with a text that is not JSON, and version 0.2.0 may have stored one.
+  const hasDigest = isLong || (isStoredText(found) && !isDataText(found.json));
+  return hasDigest ? { key, digest: digestOf(found) } : { key, value: found };
+}
+
+/** Returns whether a key still has the value that a command has read. */
+export function isCurrent(read: Read, found: StoredValue | undefined): boolean {
+  if (found === undefined) return read.value === undefined && read.digest === undefined;
+  if (read.digest !== undefined) return sameValue(read.digest, digestOf(found));
+  return read.value !== undefined && sameValue(read.value, found);
+}
+
+function digestOf(found: StoredValue): Uint8Array {
+  const hash = createHash("sha256");
+  if (found instanceof Uint8Array) return hash.update("bytes:").update(found).digest();
+  if (isStoredText(found)) return hash.update("json:").update(found.json).digest();
+  return hash
+    .update(`${typeof found}:`)
+    .update(String(found))
+    .digest();
+}

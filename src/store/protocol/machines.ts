@@ -1,0 +1,249 @@
+/** Defines machines: the tables, commands and queries of an application. The types of their calls follow from the definition. */
+
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  isObject,
+  must,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import type { Rule } from "../../raft/util/check-options.ts";
+import type { RangeOptions } from "./keys.ts";
+import { keyFrom, orInvalid } from "./values.ts";
+import type { JobOptions, MessageOptions, QueueDefinition } from "./new-jobs.ts";
+import type { Plain } from "./plain-data.ts";
+
+declare const VALUE: unique symbol;
+
+/** The type of the values in a table of a machine. */
+export interface TableDefinition<Value = unknown> {
+  /** Exists only for the compiler. */
+  readonly [VALUE]: Value;
+}
+
+/** The type of the values in a table. */
+export type ValueIn<Table> = Table extends TableDefinition<infer Value> ? Value : never;
+
+type TableDefinitions = Readonly<Record<string, TableDefinition>>;
+
+/** The reads that commands and queries have in common. A key can have any characters. */
+interface TableReader<Value> {
+  /** Returns a copy of the value, or `undefined` if the key does not exist. */
+  get(key: string): Value | undefined;
+  /** Returns whether the key exists. */
+  has(key: string): boolean;
+}
+
+/** A table within a command. Reads show the command's own writes. */
+export interface CommandTable<Value> extends TableReader<Value> {
+  /** Stores a copy of the value. With `ttlMs`, the key is deleted after this many milliseconds. Otherwise it is permanent. */
+  set(key: string, value: Value, options?: { readonly ttlMs?: number | undefined }): void;
+  /** Has no effect if the key does not exist. */
+  delete(key: string): void;
+}
+
+/** A table within a query. All reads of one query show the same log index. */
+export interface QueryTable<Value> extends TableReader<Value> {
+  /** Resolves with keys and their values, in the order of the keys. A result with fewer than `limit` keys has the whole range. */
+  range(options?: TableRangeOptions): Promise<{ key: string; value: Value }[]>;
+}
+
+/** Selects keys of a table. */
+export interface TableRangeOptions extends RangeOptions {
+  /** The beginning of all keys. Default `""`. */
+  readonly prefix?: string | undefined;
+}
+
+/** The jobs that a command can add. They take effect together with its writes. */
+export interface CommandJobs {
+  /** Adds a job to a queue. Returns its id. */
+  readonly enqueue: <Data extends Plain<Data>>(
+    queue: QueueDefinition<Data> | string,
+    data: Data,
+    options?: JobOptions,
+  ) => string;
+  /** Adds a job to each queue that is subscribed to a topic. Returns their id. */
+  readonly publish: <Data extends Plain<Data>>(
+    topic: string,
+    data: Data,
+    options?: MessageOptions,
+  ) => string;
+}
+
+/** The first argument of a command. It can only be used until the command returns. */
+export type CommandContext<Tables extends TableDefinitions> = CommandJobs & {
+  readonly [Name in keyof Tables]: CommandTable<Tables[Name][typeof VALUE]>;
+};
+
+/** The first argument of a query. */
+export type QueryContext<Tables extends TableDefinitions> = {
+  readonly [Name in keyof Tables]: QueryTable<Tables[Name][typeof VALUE]>;
+};
+
+/** An object without properties. */
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- A definition can leave out its tables, commands or queries.
+type None = Record<never, never>;
+
+type Functions<Context> = Readonly<Record<string, (context: Context, ...all: never[]) => unknown>>;
+
+/** The result of `defineMachine`. Without type arguments, it stands for any machine. */
+export interface Machine<
+  Tables extends TableDefinitions = TableDefinitions,
+  Commands = Functions<never>,
+  Queries = Functions<never>,
+> {
+  readonly name: string;
+  readonly tables: Tables;
+  readonly commands: Commands;
+  readonly queries: Queries;
+}
+
+/** The commands and queries of a machine, as a client calls them. */
+export type MachineClient<Definition extends Machine> = Calls<Definition["commands"]> &
+  Calls<Definition["queries"]>;
+
+type Calls<All> = {
+  readonly [Name in keyof All]: All[Name] extends (
+    context: never,
+    ...all: infer Given
+  ) => infer Value
+    ? (...all: Given) => Promise<Awaited<Value>>
+    : never;
+};
+
+/** Turns a function into a text that the compiler shows, if its arguments or its result are not plain data. */
+type Checked<All, CanWait> = {
+  readonly [Name in keyof All]: All[Name] extends (
+    context: never,
+    ...all: infer Given
+  ) => infer Value
+    ? [
+        IsPlain<Given[number]>,
+        IsPlain<CanWait extends true ? Awaited<Value> : Value>,
+      ] extends true[]
+      ? Typed<Given>
+      : "arguments and results must be plain data, and a command must not be async"
+    : never;
+};
+
+/** An argument without a type is `never`. The compiler would only complain at its callers. */
+type Typed<Given extends readonly unknown[]> = true extends {
+  [At in keyof Given]: At extends `${number}`
+    ? [Given[At]] extends [never]
+      ? true
+      : false
+    : false;
+}[number]
+  ? "each argument after the first one needs a type"
+  : unknown;
+
+type IsPlain<Data> = unknown extends Data
+  ? true
+  : Data extends Plain<Data> | undefined | void
+    ? true
+    : false;
+
+/** Marks the results of `defineMachine`, also those of another copy of the package. */
+const MARK = Symbol.for("quorate.machine");
+
+const NAME = /^[A-Za-z][\w.-]{0,63}$/;
+const nameRule = must(
+  'a letter and up to 63 letters, digits, "_", "." or "-"',
+  (value) => typeof value === "string" && NAME.test(value),
+);
+
+/** `await` would call a command `then`, and the others are properties of every object. */
+const RESERVED_CALLS = ["then", "toJSON", ...Object.getOwnPropertyNames(Object.prototype)];
+const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish"];
+
+/** Declares a table of a machine, whose values have the type `Value`. Its keys are strings. */
+export function table<Value extends Plain<Value>>(): TableDefinition<Value> {
+  return {} as TableDefinition<Value>;
+}
+
+/**
+ * Defines a machine. Members get it with the option `machines`, and clients call it with `use`. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * export const seats = defineMachine("seats", {
+ *   tables: { holds: table<{ user: string; since: number }>() },
+ *   commands: {
+ *     reserve({ holds }, seat: string, user: string) {
+ *       if (holds.has(seat)) throw new Error("taken");
+ *       holds.set(seat, { user, since: Date.now() });
+ *     },
+ *   },
+ *   queries: { holder: ({ holds }, seat: string) => holds.get(seat)?.user },
+ * });
+ * ```
+ *
+ * **A command** runs on the leader, and takes effect with all its writes and jobs or with none. It may use the clock and randomness. If it throws,
+ * the call rejects with this error, and nothing changes. It can run more than once, so it must have no other effects. It is synchronous,
+ * and has at most 1,024 reads, writes and jobs, with 4 MiB together.
+ *
+ * **A query** only reads, on any member. It can be `async` for up to 5 seconds.
+ *
+ * Arguments, results and values are plain data of at most 1 MiB each. The arguments of a query have at most 16 KiB together. The tables are
+ * keys of the store with the prefix `MACHINE/TABLE/`.
+ */
+export function defineMachine<
+  Tables extends TableDefinitions = None,
+  Commands extends Functions<CommandContext<Tables>> = Functions<CommandContext<Tables>>,
+  Queries extends Functions<QueryContext<Tables>> = Functions<QueryContext<Tables>>,
+>(
+  name: string,
+  definition: {
+    readonly tables?: Tables;
+    readonly commands?: Commands & Checked<Commands, false>;
+    readonly queries?: Queries & Checked<Queries, true>;
+  },
+): Machine<Tables, Declared<Commands>, Declared<Queries>> {
+  throwIfInvalid(nameRule("the name of a machine", name));
+  checkOptions(definition, {
+    tables: entriesOf(must("a result of table()", isObject), RESERVED_TABLES),
+    commands: entriesOf(anyFunction, RESERVED_CALLS),
+    queries: entriesOf(anyFunction, RESERVED_CALLS),
+  });
+  const { tables = {}, commands = {}, queries = {} } = definition;
+  const twice = Object.keys(commands).filter((each) => Object.hasOwn(queries, each));
+  throwIfInvalid(twice.map((each) => `${name}.${each} cannot be both a command and a query`));
+  const machine = Object.freeze({ [MARK]: true, name, tables, commands, queries });
+  return machine as unknown as Machine<Tables, Declared<Commands>, Declared<Queries>>;
+}
+
+/** Has no functions if the definition has left them out. Otherwise, the client would accept any name. */
+type Declared<All> = string extends keyof All ? None : All;
+
+/** Returns the machines that a module exports, each once. */
+export function machinesIn(exported: object): readonly Machine[] {
+  return [...new Set(Object.values(exported).filter(isMachine))];
+}
+
+export const machineRule = must<Machine>("a result of defineMachine", isMachine);
+
+/** Returns the beginning of the keys of a table. */
+export function prefixOfTable(machine: Pick<Machine, "name">, name: string): string {
+  return `${machine.name}/${name}/`;
+}
+
+/** Returns the key of the store for a key of the table with this prefix. Throws `RAFT_INVALID_COMMAND`. */
+export function keyIn(prefix: string, key: unknown): string {
+  // The first check keeps `undefined` from becoming a part of a valid key.
+  return orInvalid(() => keyFrom(prefix + keyFrom(key)), `${prefix}: `);
+}
+
+function isMachine(value: unknown): value is Machine {
+  return isObject(value) && MARK in value;
+}
+
+function entriesOf(rule: Rule, reserved: readonly string[]): Rule {
+  return (name, all) => {
+    if (!isObject(all)) return [`${name} must be an object, not ${format(all)}`];
+    return Object.entries(all).flatMap(([key, value]) =>
+      reserved.includes(key)
+        ? [`${name}.${key} has a reserved name: choose another one`]
+        : [...nameRule(`a name in ${name}`, key), ...rule(`${name}.${key}`, value)],
+    );
+  };
+}

@@ -1,0 +1,210 @@
+/**
+ * Plain data, which is JSON and bytes: its types and its text. Values of the store and the data of jobs are plain data.
+ *
+ * The text is JSON, in which bytes are `{"$bytes":"BASE64"}`. A field that an application has named `$bytes`, `$$bytes` and so on gets one
+ * more `$`. This is no serialization library, because conditions compare the text, so it must not change with a dependency.
+ */
+
+import { format, isObject } from "../../raft/util/check-options.ts";
+
+/**
+ * A value of the store: a string, a finite number, a boolean, `null`, bytes, or an array or an object without a class that consists of such
+ * values. A field that is `undefined` is absent. The empty string and `null` are values, so they differ from a key that does not exist.
+ */
+export type KvValue =
+  Scalar | readonly KvValue[] | { readonly [field: string]: KvValue | undefined };
+
+type Scalar = string | number | boolean | null | Uint8Array;
+
+/**
+ * A constraint for type parameters: `Data extends Plain<Data>` accepts plain data, and refuses types that contain a `Date`, a `Map`, a function
+ * or a `bigint`. Unlike `KvValue`, it accepts interfaces. Fields of the type `unknown` are only checked at run time.
+ */
+export type Plain<Data> =
+  | Scalar
+  // All functions have this symbol.
+  | (PlainFields<Data> & object & { readonly [Symbol.hasInstance]?: never });
+
+type PlainFields<Data> = { [Field in keyof Data]: PlainField<Data[Field]> };
+
+type PlainField<Data> = unknown extends Data
+  ? Data
+  : Data extends KvValue | undefined
+    ? Data
+    : Data extends ((...all: never) => unknown) | bigint | symbol
+      ? never
+      : PlainFields<Data>;
+
+/** Options for `textOf`. */
+interface TextOptions {
+  /** Whether the fields of objects are sorted by name. */
+  readonly isSorted: boolean;
+  /** Maximum length of the text in UTF-16 code units. */
+  readonly maxLength: number;
+}
+
+/** Maximum number of arrays and objects around a value. */
+const MAX_DEPTH = 100;
+
+const BYTES = "$bytes";
+const LIKE_BYTES = /^\$+bytes$/;
+
+/** The tokens of JSON (RFC 8259). */
+const STRING = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
+const NUMBER = String.raw`-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?`;
+const SPACE = /[ \t\n\r]*/y;
+const SCALAR = new RegExp(`${STRING}|${NUMBER}|true|false|null`, "y");
+const FIELD = new RegExp(`${STRING}${SPACE.source}:`, "y");
+const ONLY_BYTES = new RegExp(String.raw`\{"\$bytes":${STRING}\}`, "y");
+
+/**
+ * Returns the text of plain data, or `undefined` if it is too long. Throws a `TypeError` with the path of anything that would arrive changed,
+ * such as a `Date`. The path begins with `name`.
+ */
+export function textOf(name: string, data: unknown, options: TextOptions): string | undefined {
+  const parents: object[] = [];
+  const path: (string | number)[] = [];
+  let text = "";
+  const fail = (problem: string): never => {
+    const steps = path.map((step) => (typeof step === "number" ? `[${step}]` : `.${step}`));
+    throw new TypeError(`${name}${steps.join("")} ${problem}`);
+  };
+  // These functions return false as soon as the text is too long: an object that contains another one many times could keep them busy.
+  const add = (part: string): boolean => (text += part).length <= options.maxLength;
+  const write = (item: unknown): boolean => {
+    if (typeof item === "string")
+      return item.length <= options.maxLength && add(JSON.stringify(item));
+    if (item === null || typeof item === "boolean" || Number.isFinite(item))
+      return add(JSON.stringify(item));
+    if (item instanceof Uint8Array)
+      return item.length <= options.maxLength && add(`{"${BYTES}":"${base64Of(item)}"}`);
+    if (!isPlainObject(item))
+      return fail(`must be plain data (JSON or bytes), not ${format(item)}`);
+    if (parents.includes(item)) return fail("contains itself");
+    if (parents.push(item) > MAX_DEPTH)
+      throw new TypeError(`${name} has more than ${MAX_DEPTH} nested arrays and objects`);
+    const fits = Array.isArray(item) ? writeArray(item) : writeObject(item);
+    parents.pop();
+    return fits;
+  };
+  const writeAt = (step: string | number, item: unknown): boolean => {
+    path.push(step);
+    const fits = write(item);
+    path.pop();
+    return fits;
+  };
+  const writeArray = (items: readonly unknown[]): boolean => {
+    add("[");
+    for (let at = 0; at < items.length; at += 1)
+      if (!add(at === 0 ? "" : ",") || !writeAt(at, items[at])) return false;
+    return add("]");
+  };
+  const writeObject = (item: Readonly<Record<string, unknown>>): boolean => {
+    let separator = "";
+    add("{");
+    for (const field of options.isSorted ? Object.keys(item).toSorted() : Object.keys(item)) {
+      const value = item[field];
+      if (value === undefined) continue;
+      add(`${separator}${JSON.stringify(LIKE_BYTES.test(field) ? `$${field}` : field)}:`);
+      if (!writeAt(field, value)) return false;
+      separator = ",";
+    }
+    return add("}");
+  };
+  return write(data) ? text : undefined;
+}
+
+/**
+ * Parses the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. A field `__proto__` is a field like any other. Throws a
+ * `SyntaxError` if the text is not JSON, has more than 100 nested arrays and objects, or has a number that is not finite, such as 1e999.
+ */
+export function valueFromJson(text: string): KvValue {
+  // A reviver of `JSON.parse` would be several times slower, and would recurse without a limit.
+  return revived(JSON.parse(text), text.includes(`${BYTES}"`), 1) as KvValue;
+}
+
+/**
+ * Returns the data of a stored text. Members do not parse such texts, so it can be invalid. Then the result is the text itself: one bad
+ * record must not stop the readers of the others, and every application could have stored a string.
+ */
+export function dataIn(text: string): KvValue {
+  try {
+    return valueFromJson(text);
+  } catch (error) {
+    // Other errors, such as a stack overflow, say nothing about the text.
+    if (error instanceof SyntaxError) return text;
+    throw error;
+  }
+}
+
+/**
+ * Returns whether `valueFromJson` accepts the text, and would also do so with the fields that it ignores. Creates no objects: for the values of
+ * one command, that could block the leader for longer than an election timeout.
+ */
+export function isDataText(text: string): boolean {
+  return afterSpace(text, afterValue(text, 0, 1)) === text.length;
+}
+
+/** Returns the position after the value at `start`, whose level is `depth`. If it is invalid, the position is beyond the end. */
+function afterValue(text: string, start: number, depth: number): number {
+  let at = afterSpace(text, start);
+  if (text[at] !== "[" && text[at] !== "{") {
+    const end = after(SCALAR, text, at);
+    // The shortest infinite number is 2e308.
+    const mayBeInfinite = end - at > 4 && text[at] !== '"';
+    return mayBeInfinite && Math.abs(Number(text.slice(at, end))) === Infinity ? Infinity : end;
+  }
+  if (depth > MAX_DEPTH) return after(ONLY_BYTES, text, at);
+  const closing = text[at] === "[" ? "]" : "}";
+  const first = afterSpace(text, at + 1);
+  if (text[first] === closing) return first + 1;
+  do {
+    at = closing === "}" ? after(FIELD, text, afterSpace(text, at + 1)) : at + 1;
+    at = afterSpace(text, afterValue(text, at, depth + 1));
+  } while (text[at] === ",");
+  return text[at] === closing ? at + 1 : Infinity;
+}
+
+function afterSpace(text: string, at: number): number {
+  return at < text.length && text.charCodeAt(at) <= 32 ? after(SPACE, text, at) : at;
+}
+
+function after(token: RegExp, text: string, at: number): number {
+  token.lastIndex = at;
+  return token.test(text) ? token.lastIndex : Infinity;
+}
+
+/** Checks parsed JSON, and converts its bytes. Changes `item`, whose level is `depth`. */
+function revived(item: unknown, hasBytes: boolean, depth: number): unknown {
+  if (item === Infinity || item === -Infinity) throw new SyntaxError("a number is too large");
+  if (!isObject(item)) return item;
+  const base64 = hasBytes ? item[BYTES] : undefined;
+  if (typeof base64 === "string") return new Uint8Array(Buffer.from(base64, "base64"));
+  if (depth > MAX_DEPTH)
+    throw new SyntaxError(`the text has more than ${MAX_DEPTH} nested arrays and objects`);
+  if (Array.isArray(item)) {
+    for (let at = 0; at < item.length; at += 1) item[at] = revived(item[at], hasBytes, depth + 1);
+    return item;
+  }
+  if (!hasBytes) {
+    for (const field in item) revived(item[field], hasBytes, depth + 1);
+    return item;
+  }
+  return Object.fromEntries(
+    Object.entries(item).map(([field, value]) => [
+      LIKE_BYTES.test(field) ? field.slice(1) : field,
+      revived(value, hasBytes, depth + 1),
+    ]),
+  );
+}
+
+function base64Of({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString("base64");
+}
+
+/** Returns whether this is an array or an object without a class. It can come from another realm, such as a `vm` context. */
+function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (!isObject(value)) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return Array.isArray(value) || prototype === null || Object.getPrototypeOf(prototype) === null;
+}

@@ -1,0 +1,69 @@
+/**
+ * All queries that members answer. A query is sent as it is, with the names of its fields. The names are a large part of the cost of reading one
+ * key, so this query has a short form: the key alone. Its answer is then a `PackedValue`.
+ */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import { pack, unpack, variants } from "../../raft/codec/rules.ts";
+import type { Variant } from "../../raft/codec/rules.ts";
+import { changeQueries } from "./changes.ts";
+import type { ChangesAnswer } from "./changes.ts";
+import { jobQueries } from "./jobs.ts";
+import type { AnswerOfJobs } from "./jobs.ts";
+import { keyQueries } from "./keys.ts";
+import { leaseQueries } from "./leases.ts";
+import type { AnswerOfLeases } from "./leases.ts";
+import { lockQueries } from "./locks.ts";
+import type { AnswerOfLocks } from "./locks.ts";
+import { machineQueries } from "./machine-calls.ts";
+import type { CallAnswer } from "./machine-calls.ts";
+import type { KvAnswer } from "./results.ts";
+import { copyOf } from "./values.ts";
+import type { StoredValue } from "./values.ts";
+
+export const queries = {
+  ...keyQueries,
+  ...leaseQueries,
+  ...lockQueries,
+  ...jobQueries,
+  ...changeQueries,
+  ...machineQueries,
+};
+const queryRule = variants(queries);
+
+/** A query, including those that only clients use. */
+export type MachineQuery = Variant<typeof queries>;
+
+/** An answer. It has the `type` of its query. */
+export type MachineAnswer =
+  KvAnswer | AnswerOfLeases | AnswerOfLocks | AnswerOfJobs | ChangesAnswer | CallAnswer;
+
+/** The answer to a query of this type. */
+export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
+
+/** The value of a key and the log index of its last change. Empty if the key does not exist. */
+export type PackedValue = readonly [value?: StoredValue, index?: LogIndex];
+
+/** A read of a key whose answer is a `PackedValue`. */
+export interface PackedGet {
+  readonly type: "get";
+  readonly key: string;
+  readonly isPacked: true;
+}
+
+/** Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while it waits. Throws `RAFT_INVALID_COMMAND`. */
+export function unpackQuery(packed: unknown): MachineQuery | PackedGet {
+  if (typeof packed === "string")
+    return machineQueryFrom({ type: "get", key: packed, isPacked: true });
+  const query = unpack(queryRule, pack(queryRule, machineQueryFrom(packed))) as MachineQuery;
+  if (query.type !== "call") return query;
+  return { ...query, arguments: query.arguments.map((each) => each && copyOf(each)) };
+}
+
+/** Checks the query of a client. Throws `RAFT_INVALID_COMMAND`. */
+export function machineQueryFrom(value: unknown): MachineQuery {
+  const [problem] = queryRule("the query", value);
+  if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
+  return value as MachineQuery;
+}

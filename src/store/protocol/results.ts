@@ -1,0 +1,146 @@
+/** The results of commands and the answers to queries. */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { StoredValue } from "./values.ts";
+
+/**
+ * A value and the log index of the command that wrote it. Each command that writes a key has a higher index than the one before, so
+ * the index can serve as a fencing token for this key within the cluster. Different keys can have the same index.
+ */
+export interface VersionedValue<Value = StoredValue> {
+  readonly value: Value;
+  readonly index: LogIndex;
+}
+
+/** The statuses of an operation on a key: success, or the reason why it changed nothing. */
+type KeyStatus =
+  | "ok"
+  /** The key did not match the expectation of a compare-and-set. */
+  | "mismatch"
+  /** The value has the wrong type: for example, `append` was called for a number, or `increment` for a string. */
+  | "wrong-type"
+  /** The new value, or the result of the transaction, would exceed its maximum size. */
+  | "too-large"
+  /** The log entry is not a valid command. */
+  | "invalid-command"
+  /** The lease has ended. */
+  | "lost"
+  /** Too many keys, locks and waiting requests belong to the lease. */
+  | "overloaded";
+
+/** The other statuses of operations and commands for jobs. */
+type StatusForJobs =
+  /** The job was added. */
+  | "added"
+  /** A job with this id was already waiting, and has the new data and options now. */
+  | "updated"
+  /** The queue has 100,000 waiting and delayed jobs, or the topic has 100 queues. Nothing has changed. */
+  | "full"
+  /** The number of the worker was used before. */
+  | "refused"
+  /** There is no job with this id. */
+  | "not-found";
+
+/** The result of an operation on a single key. */
+export interface KvOperationResult<Value = StoredValue> {
+  readonly status: KeyStatus;
+  /**
+   * The value before the operation, or `undefined` if the key did not exist. A successful operation returns it only if
+   * its option `previous` is set, except for `get` and `increment`, which always return it. `undefined` if a lease was the problem.
+   */
+  readonly previous: VersionedValue<Value> | undefined;
+}
+
+/** The result of a command for jobs, if it differs from those of operations on keys. */
+interface KvJobResult {
+  readonly status: StatusForJobs;
+  readonly previous: undefined;
+  /** The queue that is full, if `publish` has the status "full". */
+  readonly queue?: string;
+}
+
+/** The result of an operation, which can be a part of a transaction. */
+export type OperationResult<Value = StoredValue> = KvOperationResult<Value> | KvJobResult;
+
+/** Returns whether an operation has succeeded. Otherwise, it has changed nothing. */
+export function hasSucceeded({ status }: OperationResult): boolean {
+  return status === "ok" || status === "added" || status === "updated";
+}
+
+/** A result that only has a status. */
+export interface Bare<Status extends OperationResult["status"]> {
+  readonly status: Status;
+  readonly previous: undefined;
+}
+
+function bare<Status extends OperationResult["status"]>(status: Status): Bare<Status> {
+  return Object.freeze({ status, previous: undefined });
+}
+
+// All commands share these objects.
+export const OK = bare("ok");
+export const INVALID = bare("invalid-command");
+export const LOST = bare("lost");
+export const OVERLOADED = bare("overloaded");
+export const TOO_LARGE = bare("too-large");
+export const ADDED = bare("added");
+export const UPDATED = bare("updated");
+export const FULL = bare("full");
+export const REFUSED = bare("refused");
+export const NOT_FOUND = bare("not-found");
+
+/** All conditions held, and the operations of `then` took effect. */
+interface KvCommitted<Value = StoredValue> {
+  readonly status: "committed";
+  /** The result of each operation, in order. */
+  readonly results: readonly OperationResult<Value>[];
+}
+
+/** A condition did not hold, and the operations of `else` took effect. */
+export interface KvConflict<Value = StoredValue> {
+  readonly status: "conflict";
+  /** Position of the first condition in `when` that did not hold, starting at 0. */
+  readonly failedAt: number;
+  /** The value of its key before the transaction, or `undefined` if the key did not exist. */
+  readonly current: VersionedValue<Value> | undefined;
+  /** The result of each operation of `else`, in order. */
+  readonly results: readonly OperationResult<Value>[];
+}
+
+/** An operation failed. Nothing has changed. */
+interface KvAborted<Value = StoredValue> {
+  readonly status: "aborted";
+  /** The list that contains the failed operation. */
+  readonly branch: "then" | "else";
+  /** Position of the failed operation in this list, starting at 0. */
+  readonly failedAt: number;
+  /** The result of the failed operation. */
+  readonly cause: OperationResult<Value>;
+}
+
+/** The result of a transaction. */
+export type TransactionResult<Value = StoredValue> =
+  KvCommitted<Value> | KvConflict<Value> | KvAborted<Value>;
+
+/** A key with its value. */
+export interface KvEntry<Value = StoredValue> extends VersionedValue<Value> {
+  readonly key: string;
+}
+
+/** The answer to a `GetQuery`. */
+interface KvGetAnswer {
+  readonly type: "get";
+  /** `undefined` if the key does not exist. */
+  readonly found: VersionedValue | undefined;
+}
+
+/** The answer to a `RangeQuery`. */
+export interface KvRangeAnswer {
+  readonly type: "range";
+  readonly entries: readonly KvEntry[];
+  /** Whether the range contains further entries, which exceed the maximum number or size of an answer. */
+  readonly more: boolean;
+}
+
+/** The answer to a `KvQuery`. */
+export type KvAnswer = KvGetAnswer | KvRangeAnswer;

@@ -1,0 +1,101 @@
+/** The commands for schedules and appointments. */
+
+import { integer, oneOf, optional } from "../../raft/util/check-options.ts";
+import { arrayOf, fields } from "../../raft/codec/rules.ts";
+import type { Fields } from "../../raft/codec/rules.ts";
+import { command, resultOf } from "./declarations.ts";
+import type { CommandIn } from "./declarations.ts";
+import { dataRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";
+import { nameAfter, textUpTo } from "./values.ts";
+import type { Bare } from "./results.ts";
+
+/** The last millisecond of the year 9999. Later moments would have a longer text in the id of a job. */
+const MAX_TIME = 253_402_300_799_999;
+
+/** The name and the time of an occurrence are the id of its job. */
+const name = nameAfter("/2030-01-01T00:00:00.500Z");
+
+const settings = {
+  /** A cron expression, unless the schedule has `everyMs`. Only clients and the leader read it; see `cron.ts`. */
+  cron: optional(textUpTo(1_000)),
+  /** Members accept every text, because time zone data differs between versions of Node. */
+  timeZone: textUpTo(1_000),
+  queue: queueRule,
+  /** The data of each job. */
+  data: dataRule,
+  /** "skip": an occurrence adds no job while the previous job has not ended. */
+  overlap: oneOf("skip", "allow"),
+  /** Maximum delay in milliseconds with which a missed occurrence still adds a job. */
+  catchUpMs: integer(0, MAX_DELAY_MS),
+  /** The schedule occurs whenever the number of milliseconds since 1970 is a multiple of this. */
+  everyMs: optional(integer(1_000, MAX_DELAY_MS)),
+};
+
+/** The leader's decision about one schedule. */
+const step = {
+  name,
+  /** The revision that the leader has seen. If the schedule has another one now, the step has no effect. */
+  revision: integer(1),
+  /** The occurrence that adds a job now, if there is one. All moments are in milliseconds since 1970. */
+  occurrence: optional(integer(0, MAX_TIME)),
+  next: integer(0),
+  /** The latest occurrence that has passed since the previous step and adds no job. */
+  missed: optional(integer(0, MAX_TIME)),
+};
+
+export const scheduleCommands = {
+  /** Creates or changes a schedule. If it already has these settings, nothing happens. The status is "full" beyond 10,000 schedules. */
+  "set-schedule": command({
+    fields: { name, ...settings },
+    problem: problemOfTimes,
+    result: resultOf<Bare<"ok" | "full">>(),
+    whenDiskIsFull: "refuse",
+  }),
+  /** Deletes a schedule. Its jobs remain. */
+  "delete-schedule": command({
+    fields: { name },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Starts the appointments that are due at this time of the wall clock, and carries out steps of schedules. Only the leader sends it. */
+  clock: command({
+    fields: { time: integer(0), steps: optional(arrayOf(fields(step), 10_000)) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "use-reserve",
+  }),
+};
+
+/** Returns the problem unless a schedule has exactly one of the two settings. */
+export function problemOfTimes({
+  cron,
+  everyMs,
+}: Partial<Record<"cron" | "everyMs", unknown>>): string | undefined {
+  const hasOne = (cron === undefined) !== (everyMs === undefined);
+  return hasOne ? undefined : "a schedule must have either cron or everyMs";
+}
+
+/**
+ * The reason why an occurrence has added no job. "overlap": the previous job had not ended. "late": the cluster had no leader, and the
+ * occurrence was then older than `catchUpMs` or was not the latest one. "full": the queue was full.
+ */
+export type SkipReason = "overlap" | "late" | "full";
+
+export type ScheduleSettings = Fields<typeof settings>;
+export type ScheduleStep = Fields<typeof step>;
+export type SetScheduleCommand = CommandIn<typeof scheduleCommands, "set-schedule">;
+export type ClockCommand = CommandIn<typeof scheduleCommands, "clock">;
+
+/** A schedule without the data of its jobs. All moments are in milliseconds since 1970. */
+export interface ScheduleStatus extends Omit<ScheduleSettings, "data"> {
+  readonly name: string;
+  /** The last occurrence that has added a job. */
+  readonly last: number | undefined;
+  /** The next occurrence. `undefined` until the leader has computed it. If the settings have changed since, it is that of the old ones. */
+  readonly next: number | undefined;
+  /** Number of occurrences that have added no job. Those that were missed in a row count as one. */
+  readonly skipped: number;
+  /** The latest of these occurrences. */
+  readonly lastSkipped: { readonly at: number; readonly reason: SkipReason } | undefined;
+  /** Whether the latest occurrence has added no job so far, because the queue is full. */
+  readonly isQueueFull: boolean;
+}

@@ -1,0 +1,109 @@
+/** The moments at which something expires, in order of time. They are replicated state. */
+
+import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import { keyOnlyCodec } from "./record-codecs.ts";
+
+/** Something that expires. */
+export interface Deadline {
+  /** The first cluster time in milliseconds at which it has expired. That of an appointment, or the end of a key by the wall clock, is in milliseconds since 1970. */
+  readonly time: number;
+  readonly kind: "key" | "lease" | "job" | "queue";
+  readonly id: string;
+}
+
+/** Number of digits of every safe integer, with leading zeros. */
+const TIME_DIGITS = 16;
+
+export class Deadlines {
+  readonly #table: Table<true>;
+  /** A lower bound. So `delete` need not search, and changes of the table can be undone. */
+  #next = Infinity;
+
+  /** `table` is the name of the table. Deadlines that follow the wall clock have tables of their own. */
+  constructor(tables: Tables, table: string = "deadlines") {
+    this.#table = tables.table(table, keyOnlyCodec);
+  }
+
+  /**
+   * Before this cluster time, nothing expires. `Infinity` if there are no deadlines. Members can have different values here, so
+   * no result may depend on it.
+   */
+  get next(): number {
+    return this.#next;
+  }
+
+  /**
+   * Finds the next deadline. Must be called after the tables were opened or restored, because `next` would be too late. There must be none
+   * before `from`.
+   */
+  load(from: number = 0): Promise<void> {
+    return this.#findFrom(from);
+  }
+
+  /** Like `set`, for a deadline that does not exist yet. If it is removed again soon, a table on disk writes nothing. */
+  add(deadline: Deadline): void {
+    this.#table.noteMissing?.(keyOf(deadline));
+    this.set(deadline);
+  }
+
+  set(deadline: Deadline): void {
+    this.#table.set(keyOf(deadline), true);
+    this.#next = Math.min(this.#next, deadline.time);
+  }
+
+  /** Has no effect if the deadline does not exist. */
+  delete(deadline: Deadline): void {
+    this.#table.delete(keyOf(deadline));
+  }
+
+  /**
+   * Removes and returns everything that has expired at `time`, in order of time, kind and id. The caller can change deadlines
+   * between two steps: one that was deleted is not returned, and a new one that is due is. It must iterate to the end.
+   */
+  async *takeDue(time: number): AsyncGenerator<Deadline> {
+    while (this.#next <= time) {
+      const range = { start: sortable(this.#next), end: sortable(time + 1) };
+      // `set` lowers it again if there is another one that is due.
+      this.#next = time + 1;
+      for await (const [key] of this.#table.range(range)) {
+        if (this.#table.get(key) === undefined) continue;
+        this.#table.delete(key);
+        yield deadlineFrom(key);
+      }
+      if (this.#next > time) await this.#findFrom(time + 1);
+    }
+  }
+
+  /** Returns everything that has expired at `time`, and changes nothing. */
+  async *due(time: number): AsyncGenerator<Deadline> {
+    const range = { start: sortable(Math.min(this.#next, time)), end: sortable(time + 1) };
+    for await (const [key] of this.#table.range(range)) yield deadlineFrom(key);
+  }
+
+  /** Finds the next deadline if there is none before `time`. A database takes long to skip records that were just deleted. */
+  async #findFrom(time: number): Promise<void> {
+    this.#next = Infinity;
+    for await (const [key] of this.#table.range({ start: sortable(time) })) {
+      this.#next = deadlineFrom(key).time;
+      break;
+    }
+  }
+}
+
+function keyOf({ time, kind, id }: Deadline): string {
+  return `${sortable(time)}/${kind}/${id}`;
+}
+
+function deadlineFrom(key: string): Deadline {
+  const kindAt = TIME_DIGITS + 1;
+  const kindEnd = key.indexOf("/", kindAt);
+  return {
+    time: Number(key.slice(0, TIME_DIGITS)),
+    kind: key.slice(kindAt, kindEnd) as Deadline["kind"],
+    id: key.slice(kindEnd + 1),
+  };
+}
+
+function sortable(time: number): string {
+  return String(time).padStart(TIME_DIGITS, "0");
+}

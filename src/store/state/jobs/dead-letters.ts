@@ -1,0 +1,189 @@
+/** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
+
+import type { Table, Tables } from "../../../raft/interfaces/tables.ts";
+import { roughSizeOf } from "../../../raft/protocol/responses.ts";
+import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
+import { plainCodec } from "../record-codecs.ts";
+import { contentOf, keyOfJob } from "./records.ts";
+import type { Job, Queue } from "./records.ts";
+
+/** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
+export const MAX_ANSWER_LENGTH: number = 256 * 1024;
+
+/** Maximum number of jobs that one command redrives or deletes, and total length of their texts. All members must have the same. */
+export const PART = { jobs: 1_000, length: 1_048_576 } as const;
+
+/** Number of digits of every safe integer, with leading zeros. */
+const NUMBER_DIGITS = 16;
+
+/** A dead letter with its key, which is for `delete`. */
+type Found = readonly [letterKey: string, letter: Letter];
+
+/** Dead letters that one command can handle, the oldest first. There may be more of them if `last` is lower than the requested end. */
+interface Part {
+  readonly found: readonly Found[];
+  /** The position up to which the search has come. */
+  readonly last: number;
+}
+
+/** A dead letter as it is stored. */
+type Letter = Omit<DeadLetter, "isSuperseded">;
+
+/** The dead letters with one id. */
+interface Namesakes {
+  /** Their positions, in ascending order. */
+  readonly positions: readonly number[];
+  /** Those up to this position are older than another job with the id. */
+  readonly supersededUpTo: number;
+}
+
+export class DeadLetters {
+  readonly #letters: Table<Letter>;
+  readonly #ids: Table<Namesakes>;
+
+  constructor(tables: Tables) {
+    this.#letters = tables.table("dead-letters", plainCodec());
+    this.#ids = tables.table("dead-letter-ids", plainCodec());
+  }
+
+  /** Returns whether the job with this key is a dead letter. */
+  has(jobKey: string): boolean {
+    return this.#ids.get(jobKey) !== undefined;
+  }
+
+  /** Notes that there is a newer job than all dead letters with its id. */
+  supersede(queue: Queue, jobKey: string): void {
+    const found = queue.dead > 0 ? this.#ids.get(jobKey) : undefined;
+    if (found !== undefined) this.#ids.set(jobKey, { ...found, supersededUpTo: queue.deaths });
+  }
+
+  /** Returns whether a later job had the id of the dead letter with this key. */
+  isSuperseded(jobKey: string, key: string): boolean {
+    return positionOf(key) <= (this.#ids.get(jobKey)?.supersededUpTo ?? 0);
+  }
+
+  /**
+   * Adds a dead letter. It replaces the previous one with its id if that has the same data, because a program that adds a job again and again
+   * would otherwise stop the queue. `diedAt`: the time in milliseconds since 1970.
+   */
+  add(queue: Queue, jobKey: string, job: Job, reason: string, diedAt: number): void {
+    const { id, attempt, progress, saga, isUndoing } = job;
+    const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
+    const previous = this.#letters.get(previousKey);
+    if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
+      this.delete(queue, previousKey, previous);
+    queue.dead += 1;
+    queue.deaths += 1;
+    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
+    this.#letters.set(letterKey(queue.name, queue.deaths), { ...letter, report: job.report });
+    const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
+    this.#ids.set(jobKey, { positions: [...positions, queue.deaths], supersededUpTo });
+    if (job.hasSuccessor) this.supersede(queue, jobKey);
+  }
+
+  /** Returns the latest dead letter with this id. */
+  latest(queue: string, id: string): Letter | undefined {
+    const position = this.#ids.get(keyOfJob(queue, id))?.positions.at(-1);
+    return position === undefined ? undefined : this.#letters.get(letterKey(queue, position));
+  }
+
+  /** Returns the first dead letters of a queue after a position, up to another one. With `id`, returns only those that have it. */
+  async between(queue: string, after: number, until: number, id?: string): Promise<Part> {
+    const found: Found[] = [];
+    let [last, length] = [after, 0];
+    const all =
+      id === undefined
+        ? this.#letters.range(numbersAfter(queue, after))
+        : this.#withId(queue, id, after);
+    for await (const entry of all) {
+      const position = positionOf(entry[0]);
+      if (position > until) break;
+      if (found.length === PART.jobs || length >= PART.length) return { found, last };
+      found.push(entry);
+      length += lengthOfJob(entry[1]);
+      last = position;
+    }
+    return { found, last: until };
+  }
+
+  *#withId(queue: string, id: string, after: number): Generator<Found> {
+    for (const position of this.#ids.get(keyOfJob(queue, id))?.positions ?? []) {
+      const key = letterKey(queue, position);
+      const letter = position > after ? this.#letters.get(key) : undefined;
+      if (letter !== undefined) yield [key, letter];
+    }
+  }
+
+  /** Iterates over the dead letters of a queue after a position, the oldest first. */
+  async *after(queue: string, after: number): AsyncGenerator<[position: number, DeadLetter]> {
+    for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
+      const isSuperseded = this.isSuperseded(keyOfJob(queue, letter.id), key);
+      yield [positionOf(key), { ...letter, isSuperseded }];
+    }
+  }
+
+  delete(queue: Queue, key: string, { id }: Letter): void {
+    const jobKey = keyOfJob(queue.name, id);
+    const deleted = positionOf(key);
+    const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
+    const others = positions.filter((position) => position !== deleted);
+    if (others.length > 0) this.#ids.set(jobKey, { positions: others, supersededUpTo });
+    else this.#ids.delete(jobKey);
+    this.#letters.delete(key);
+    queue.dead -= 1;
+  }
+
+  /** Deletes all dead letters with this id, without reading them. */
+  deleteAll(queue: Queue, id: string): void {
+    const jobKey = keyOfJob(queue.name, id);
+    const positions = this.#ids.get(jobKey)?.positions;
+    if (positions === undefined) return;
+    for (const position of positions) this.#letters.delete(letterKey(queue.name, position));
+    this.#ids.delete(jobKey);
+    queue.dead -= positions.length;
+  }
+
+  /** Returns the dead letters after a position. `deaths`: number of jobs that have become dead letters in this queue. */
+  async list(
+    { queue, after }: Pick<QueryForJobs<"dead-letters">, "queue" | "after">,
+    deaths: number,
+  ): Promise<DeadLetterList> {
+    const letters: DeadLetter[] = [];
+    let position = after;
+    let length = 0;
+    for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
+      length += roughSizeOf(letter);
+      if (letters.length > 0 && length > MAX_ANSWER_LENGTH) return { position, letters };
+      letters.push({ ...letter, isSuperseded: this.isSuperseded(keyOfJob(queue, letter.id), key) });
+      position = positionOf(key);
+    }
+    // Dead letters that were deleted meanwhile must not be searched again.
+    return { position: Math.max(position, deaths), letters };
+  }
+}
+
+/** Returns the total length of the texts of a job. */
+export function lengthOfJob({
+  id,
+  data,
+  key = "",
+  group = "",
+  progress = "",
+}: Pick<DeadLetter, "id" | "data" | "key" | "group" | "progress">): number {
+  return id.length + data.length + key.length + group.length + progress.length;
+}
+
+function letterKey(queue: string, number: number): string {
+  return `${queue}\0${String(number).padStart(NUMBER_DIGITS, "0")}`;
+}
+
+function positionOf(key: string): number {
+  return Number(key.slice(-NUMBER_DIGITS));
+}
+
+function numbersAfter(
+  queue: string,
+  number: number,
+): { readonly start: string; readonly end: string } {
+  return { start: letterKey(queue, number + 1), end: `${queue}\x01` };
+}

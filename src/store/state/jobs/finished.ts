@@ -1,0 +1,245 @@
+/**
+ * The jobs that have finished recently, with their results. Those of a queue are in the order of their ends. The oldest ones are deleted when
+ * they exceed the settings of the queue.
+ *
+ * They are stored in pages, because a record for each job would double the cost of applying a job on disk. Each page has a second, small
+ * record with its ids, so that a search reads no data and results.
+ */
+
+import type { ValueCodec } from "../../../raft/interfaces/tables.ts";
+import { MAX_KEPT_BYTES, MAX_KEPT_JOBS } from "../../protocol/jobs.ts";
+import type { FinishedState, JobStatus } from "../../protocol/jobs.ts";
+import { Deadlines } from "../deadlines.ts";
+import type { LeaseHolder } from "../leases.ts";
+import type { Moment } from "../moment.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { Drafts, UndoableTables } from "../undoable-tables.ts";
+import type { Job, Queue } from "./records.ts";
+
+/**
+ * Minimum time in milliseconds for which a job is kept despite the settings, as long as the list is within their maximums. So a caller
+ * gets its result even if many jobs end together, or it has to find a new leader.
+ */
+const GRACE_MS = 10_000;
+
+/** Jobs that are too old are deleted in this many steps per `keepMs`, because each step costs an idle cluster a log entry. */
+const STEPS = 10;
+
+/** A page is full when it has this many jobs or bytes. */
+const PAGE = { jobs: 100, bytes: 64 * 1024 };
+
+/** The outcome of a job that has finished. */
+export interface Ending extends Pick<JobStatus, "result" | "resultProblem" | "error"> {
+  readonly state: FinishedState;
+}
+
+/** A job that has finished. Its `time` is the cluster time of its end. */
+export interface FinishedJob extends JobStatus, Pick<Job, "index"> {
+  /** Position in the list. Positions rise, but can have gaps. */
+  readonly position: number;
+  readonly bytes: number;
+}
+
+/** The finished jobs of a queue. */
+interface List {
+  /** The numbers of its pages, the oldest first. The number of a page is the position of the first job that it had. No page is empty. */
+  readonly pages: number[];
+  count: number;
+  bytes: number;
+  /** The position of the last job that was added. */
+  position: number;
+  /** The cluster time at which the first job is deleted, or 0 if there are no jobs. */
+  deadline: number;
+}
+
+/** The summary of a page. */
+interface Head {
+  readonly ids: string[];
+  bytes: number;
+  /** The cluster time at which its first job has finished. */
+  time: number;
+}
+
+/** JSON is several times faster than MessagePack for many small objects. */
+export const pageCodec: ValueCodec<FinishedJob[]> = {
+  encode: (jobs) => Buffer.from(JSON.stringify(jobs)),
+  decode: (bytes) => JSON.parse(new TextDecoder().decode(bytes)) as FinishedJob[],
+  sizeOf: (jobs) => jobs.reduce((sum, { bytes }) => sum + bytes + 200, 0),
+};
+
+export class FinishedJobs {
+  /** The moments at which queues delete jobs. Unlike other deadlines, they do not make an idle cluster write once a minute. */
+  readonly deadlines: Deadlines;
+  readonly #lists: Drafts<List>;
+  readonly #heads: Drafts<Head>;
+  readonly #pages: Drafts<FinishedJob[]>;
+
+  constructor(tables: UndoableTables) {
+    this.deadlines = new Deadlines(tables, "finished-deadlines");
+    const copyOfList = (list: List): List => ({ ...list, pages: list.pages.slice() });
+    const copyOfHead = (head: Head): Head => ({ ...head, ids: head.ids.slice() });
+    this.#lists = tables.drafts("finished-lists", plainCodec<List>(), copyOfList);
+    this.#heads = tables.drafts("finished-heads", plainCodec<Head>(), copyOfHead);
+    this.#pages = tables.drafts("finished-jobs", pageCodec, (jobs) => jobs.slice());
+  }
+
+  /** Returns the last job with an id. */
+  latest(queue: string, id: string): FinishedJob | undefined {
+    const pages = this.#lists.get(queue)?.pages;
+    const page = pages?.findLast((each) => this.#heads.read(keyOf(queue, each)).ids.includes(id));
+    if (page === undefined) return undefined;
+    return this.#pages.read(keyOf(queue, page)).findLast((job) => job.id === id);
+  }
+
+  /** Returns the jobs of a queue before a position, the newest first. */
+  *newest(queue: string, before: number = Infinity): Generator<FinishedJob> {
+    const { pages = [] } = this.#lists.get(queue) ?? {};
+    for (const page of pages.filter((first) => first < before).toReversed()) {
+      const jobs = this.#pages.read(keyOf(queue, page));
+      yield* jobs.filter(({ position }) => position < before).toReversed();
+    }
+  }
+
+  /** Adds a job. `holder` is the process that ran it. The caller must then call `trim`. */
+  add(
+    job: Readonly<Job>,
+    { state, result, resultProblem, error = job.saga?.cause ?? job.error }: Ending,
+    { time }: Moment,
+    holder?: LeaseHolder,
+  ): void {
+    const { id, data, key, group, report } = job;
+    let bytes = 0;
+    for (const text of [id, data, key, group, report, result, resultProblem, error])
+      if (text !== undefined) bytes += Buffer.byteLength(text);
+    const list = this.#openList(job.queue);
+    list.count += 1;
+    list.bytes += bytes;
+    list.position += 1;
+    const pageKey = this.#pageWithRoom(job.queue, list, time);
+    const head = this.#heads.linked(pageKey);
+    head.ids.push(id);
+    head.bytes += bytes;
+    this.#pages.linked(pageKey).push({
+      id,
+      state,
+      data,
+      key,
+      group,
+      priority: job.priority,
+      attempt: job.attempt,
+      report,
+      result,
+      resultProblem,
+      error,
+      time,
+      addedAt: job.addedAt,
+      startedAt: job.state === "running" ? job.time : undefined,
+      host: holder?.host,
+      process: holder?.process,
+      epoch: holder?.epoch,
+      index: job.index,
+      position: list.position,
+      bytes,
+    });
+  }
+
+  /** Deletes the jobs with an id. Returns whether there were any. The caller must then call `trim`. */
+  delete(queue: string, id: string): boolean {
+    const { pages = [], count = 0 } = this.#lists.get(queue) ?? {};
+    for (const page of pages.slice()) {
+      const find = (): number => this.#heads.get(keyOf(queue, page))?.ids.indexOf(id) ?? -1;
+      for (let at = find(); at !== -1; at = find()) this.#deleteAt(queue, page, at);
+    }
+    return (this.#lists.get(queue)?.count ?? 0) < count;
+  }
+
+  /** Deletes all jobs of a queue, which are at most 10,000. */
+  clear(queue: string): void {
+    const list = this.#lists.get(queue);
+    if (list === undefined) return;
+    for (const page of list.pages.slice()) this.#deletePage(queue, page);
+    this.deadlines.delete({ time: list.deadline, kind: "queue", id: queue });
+    this.#lists.delete(queue);
+  }
+
+  /** Deletes the jobs that a queue does not keep at this cluster time, and sets the deadline for the next one. */
+  trim(queue: Readonly<Queue>, time: number): void {
+    const { name } = queue;
+    for (let list = this.#lists.get(name); list !== undefined; list = this.#lists.get(name)) {
+      const [page] = list.pages;
+      if (page === undefined) return this.#setDeadline(name, list.deadline, 0, time);
+      const due = dueTime(queue, list, this.#heads.read(keyOf(name, page)).time);
+      // A busy queue deletes whole pages, so it never reads them.
+      if (list.count > MAX_KEPT_JOBS || list.bytes > MAX_KEPT_BYTES) this.#deletePage(name, page);
+      else if (due <= time) this.#deleteAt(name, page, 0);
+      else return this.#setDeadline(name, list.deadline, due, time);
+    }
+  }
+
+  /** Returns the key of the page for the last position of a list. */
+  #pageWithRoom(queue: string, list: List, time: number): string {
+    const last = keyOf(queue, list.pages.at(-1) ?? 0);
+    const head = list.pages.length === 0 ? undefined : this.#heads.read(last);
+    if (head !== undefined && head.ids.length < PAGE.jobs && head.bytes < PAGE.bytes) return last;
+    const pageKey = keyOf(queue, list.position);
+    list.pages.push(list.position);
+    this.#heads.add(pageKey, { ids: [], bytes: 0, time });
+    this.#pages.add(pageKey, []);
+    return pageKey;
+  }
+
+  #deleteAt(queue: string, page: number, at: number): void {
+    const head = this.#heads.linked(keyOf(queue, page));
+    if (head.ids.length === 1) return this.#deletePage(queue, page);
+    const jobs = this.#pages.linked(keyOf(queue, page));
+    const bytes = jobs.splice(at, 1)[0]?.bytes ?? 0;
+    head.ids.splice(at, 1);
+    head.bytes -= bytes;
+    head.time = jobs[0]?.time ?? 0;
+    const list = this.#lists.linked(queue);
+    list.count -= 1;
+    list.bytes -= bytes;
+  }
+
+  #deletePage(queue: string, page: number): void {
+    const pageKey = keyOf(queue, page);
+    const { ids, bytes } = this.#heads.read(pageKey);
+    const list = this.#lists.linked(queue);
+    list.pages.splice(list.pages.indexOf(page), 1);
+    list.count -= ids.length;
+    list.bytes -= bytes;
+    this.#heads.delete(pageKey);
+    this.#pages.delete(pageKey);
+  }
+
+  #setDeadline(id: string, before: number, time: number, now: number): void {
+    if (time === before) return;
+    // A deadline that has passed does not exist any more.
+    if (before > now) this.deadlines.delete({ time: before, kind: "queue", id });
+    if (time !== 0) this.deadlines.add({ time, kind: "queue", id });
+    this.#lists.linked(id).deadline = time;
+  }
+
+  #openList(queue: string): List {
+    const found = this.#lists.open(queue);
+    if (found !== undefined) return found;
+    const list = { pages: [], count: 0, bytes: 0, position: 0, deadline: 0 };
+    this.#lists.add(queue, list);
+    return list;
+  }
+}
+
+function keyOf(queue: string, page: number): string {
+  return `${queue}\0${page}`;
+}
+
+/** Returns the cluster time from which on the first job of a list is not kept. It has finished at the cluster time `end`. */
+function dueTime(queue: Readonly<Queue>, { count, bytes }: Readonly<List>, end: number): number {
+  const graceEnd = roundUp(end + GRACE_MS, GRACE_MS);
+  if (count > queue.keepJobs || bytes > queue.keepBytes) return graceEnd;
+  return Math.max(graceEnd, roundUp(end + queue.keepMs, Math.ceil(queue.keepMs / STEPS)));
+}
+
+function roundUp(time: number, step: number): number {
+  return Math.ceil(time / step) * step;
+}

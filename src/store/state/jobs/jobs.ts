@@ -1,0 +1,590 @@
+/**
+ * Queues and their jobs. Workers are a part of the replicated state: the command that makes a job ready, or ends another one, also assigns
+ * the next job to a worker. So workers do not compete for jobs, and a job costs two commands.
+ */
+
+import type { Table } from "../../../raft/interfaces/tables.ts";
+import { holderOf } from "../../util/holders.ts";
+import { runSteps } from "../../../raft/util/promises.ts";
+import type { Steps } from "../../../raft/util/promises.ts";
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import { MAX_WAITING } from "../../protocol/job-operations.ts";
+import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
+import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
+import { ADDED, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
+import type { OperationResult } from "../../protocol/results.ts";
+import type { TransactionOperation } from "../../protocol/transactions.ts";
+import type { Agenda } from "../agenda.ts";
+import { Deadlines } from "../deadlines.ts";
+import type { Deadline } from "../deadlines.ts";
+import type { LeaseHolder, Leases } from "../leases.ts";
+import { timeAfter } from "../moment.ts";
+import type { Handlers, Moment } from "../moment.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import { Backlog } from "./backlog.ts";
+import { DeadLetters } from "./dead-letters.ts";
+import { FinishedJobs } from "./finished.ts";
+import type { Ending } from "./finished.ts";
+import { onFailure, onSuccess, retryDelay } from "./retries-and-rates.ts";
+import {
+  changeSettings,
+  contentOf,
+  JobRecords,
+  keyOfJob,
+  keyOfWorker,
+  limitsFor,
+  newJob,
+  newQueue,
+} from "./records.ts";
+import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
+import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
+import { QueueRemoval } from "./removal.ts";
+import { Workers } from "./workers.ts";
+import type { OnChange, ReleasedJob } from "./workers.ts";
+
+/** Maximum number of queues that are subscribed to a topic. */
+export const MAX_SUBSCRIPTIONS = 100;
+
+const ENDED: EndResult = Object.freeze({ status: "ok" });
+const LOST_CLAIM: EndResult = Object.freeze({ status: "lost" });
+
+/** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
+type Execute = (
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+) => Steps<string | undefined>;
+
+/** An attempt that has failed. */
+interface Failure {
+  readonly reason: string;
+  /** Whether the job must not run again, not even to undo its progress. */
+  readonly isFinal: boolean;
+  /** The process that ran the job. */
+  readonly holder: LeaseHolder | undefined;
+}
+
+const CANCELLED: Failure = { reason: "the job was cancelled", isFinal: false, holder: undefined };
+
+/** Learns about changes. It must not change the state. */
+export interface JobListener {
+  /** Gets the key of each worker that changes, and of each job that ends. */
+  readonly onChange: OnChange;
+  readonly onDeadLetter: (queue: string) => void;
+  /** Gets each queue that has changed, or `undefined` if it was removed. */
+  readonly onQueue: (name: string, queue: Readonly<Queue> | undefined) => void;
+}
+
+export class Jobs {
+  readonly records: JobRecords;
+  readonly deadLetters: DeadLetters;
+  readonly finished: FinishedJobs;
+  /** The moments at which appointments become due, in milliseconds since 1970. */
+  readonly appointments: Deadlines;
+  readonly #successors: Table<Successor>;
+  /** The names of the queues that are subscribed to each topic. */
+  readonly topics: Table<readonly string[]>;
+  readonly #backlog: Backlog;
+  readonly #removal: QueueRemoval;
+  readonly #workers: Workers;
+  readonly #leases: Leases;
+  readonly #listener: JobListener;
+  /** Names of the queues in which a job may be able to start. Always empty between two commands. */
+  readonly #touched: Agenda;
+  readonly #tables: UndoableTables;
+
+  constructor(
+    tables: UndoableTables,
+    { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
+    listener: JobListener,
+  ) {
+    this.#tables = tables;
+    this.#touched = tables.agenda("touched-queues");
+    this.records = new JobRecords(tables);
+    this.deadLetters = new DeadLetters(tables);
+    this.finished = new FinishedJobs(tables);
+    this.#successors = tables.table("job-successors", plainCodec());
+    this.topics = tables.table("topics", plainCodec());
+    this.appointments = new Deadlines(tables, "appointments");
+    this.#backlog = new Backlog(this.records, deadlines, this.appointments);
+    const context = { records: this.records, backlog: this.#backlog, deadlines, leases };
+    this.#workers = new Workers(context, listener.onChange);
+    this.#removal = new QueueRemoval(tables, this.records);
+    this.#leases = leases;
+    this.#listener = listener;
+  }
+
+  /** Adds jobs. If the result is no success, nothing has changed. */
+  operate(operation: JobOperation, moment: Moment): OperationResult {
+    if (operation.type === "enqueue") return this.#enqueue(operation, moment);
+    return this.#publish(operation, moment);
+  }
+
+  /** Returns the handlers of all commands for jobs. `execute` is for the operations of jobs that are done. */
+  handlers(execute: Execute): Handlers<JobOperation["type"] | JobCommand["type"] | "job-pack"> {
+    return {
+      enqueue: (command, moment) => this.#enqueue(command, moment),
+      "job-pack": (command, moment) => runSteps(this.#enqueueAll(command, moment)),
+      publish: (command, moment) => this.#publish(command, moment),
+      finish: (command, moment) => runSteps(this.#finish(command, moment, execute)),
+      "configure-queue": (command, moment) => {
+        const { type: _, queue, ...settings } = command;
+        changeSettings(this.#openQueue(queue, moment), settings);
+        return OK;
+      },
+      "pause-queue": ({ queue, isPaused }, moment) => {
+        // A misspelled name must not create a queue.
+        if (this.records.queues.get(queue) === undefined) return NOT_FOUND;
+        this.#openQueue(queue, moment).isPaused = isPaused;
+        return OK;
+      },
+      work: (command, moment) => {
+        this.#openQueue(command.queue, moment);
+        return this.#workers.register(command);
+      },
+      record: (command) => this.#record(command),
+      report: (command) => runSteps(this.#report(command)),
+      leave: (command, moment) => {
+        this.#leases.useNumber(command.lease, command.request);
+        const jobs = this.#workers.remove(command);
+        return runSteps(this.#each(jobs, (released) => this.#return(released, moment)));
+      },
+      attendance: (command, moment) => runSteps(this.#attend(command, moment)),
+      redrive: (command, moment) => this.#redrive(command, moment),
+      "cancel-job": ({ queue, id }, moment) =>
+        this.withdraw(keyOfJob(queue, id), "cancelled", moment) ? OK : NOT_FOUND,
+      reschedule: (command, moment) => this.#reschedule(command, moment),
+      "delete-job": (command, moment) => this.#delete(command, moment),
+      "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
+      "empty-queue": (command, moment) =>
+        this.#removal.empty(command, (jobKey, isWhole) => {
+          if (isWhole) this.withdraw(jobKey, "deleted", moment);
+          else this.#deleteSuccessor(this.#openQueue(command.queue, moment), jobKey);
+        }),
+      "remove-queue": ({ queue }) => {
+        this.#touched.add(queue);
+        this.finished.clear(queue);
+        return this.#removal.remove(queue);
+      },
+      subscribe: (command) => this.#subscribe(command),
+    };
+  }
+
+  /** Returns whether there is a job with this id that has not ended. */
+  has(queue: string, id: string): boolean {
+    return this.records.jobs.get(keyOfJob(queue, id)) !== undefined;
+  }
+
+  /**
+   * Cancels or deletes a job, and deletes its successor. Returns false if the job does not exist. A running job keeps its claim, its key and its id
+   * until its worker ends the claim or is lost, because its handler may still run.
+   */
+  withdraw(jobKey: string, how: Withdrawal, moment: Moment): boolean {
+    const job = this.records.jobs.open(jobKey);
+    if (job === undefined) return false;
+    const queue = this.#openQueue(job.queue, moment);
+    this.#deleteSuccessor(queue, jobKey);
+    if (how === "cancelled" && job.isUndoing) return true;
+    if (job.worker !== undefined && job.withdrawal === undefined)
+      this.#workers.abort(job.worker, jobKey);
+    if (job.withdrawal !== "deleted") job.withdrawal = how;
+    if (job.worker !== undefined) return true;
+    this.#backlog.remove(queue, jobKey, job);
+    return this.#endWithdrawn({ queue, jobKey }, moment);
+  }
+
+  #deleteSuccessor(queue: Queue, jobKey: string): void {
+    if (!this.records.jobs.read(jobKey).hasSuccessor) return;
+    this.records.jobs.linked(jobKey).hasSuccessor = false;
+    this.#successors.delete(jobKey);
+    queue.waiting -= 1;
+  }
+
+  /** Ends a job that is in no list, if it was cancelled or deleted. Returns whether it was. */
+  #endWithdrawn(released: ReleasedJob, moment: Moment): boolean {
+    const job = this.records.jobs.linked(released.jobKey);
+    const { withdrawal } = job;
+    if (withdrawal === undefined) return false;
+    job.withdrawal = undefined;
+    this.#touched.add(job.queue);
+    if (withdrawal === "cancelled" && job.progress !== undefined)
+      this.#bury(released, CANCELLED, moment);
+    else {
+      if (withdrawal === "cancelled") this.finished.add(job, { state: withdrawal }, moment);
+      this.#remove(released, moment);
+    }
+    return true;
+  }
+
+  /** Handles a deadline or an appointment that has passed. */
+  onDeadline({ kind, id }: Pick<Deadline, "kind" | "id">, moment: Moment): void {
+    this.#touched.add(kind === "job" ? this.#backlog.addDue(id, moment.time).name : id);
+  }
+
+  /** Removes a worker whose lease has ended. Its jobs have failed. */
+  async loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): Promise<void> {
+    // This text is replicated, so a change of it needs a new format version.
+    const process = `the process ${holderOf(holder.host, holder.process)} that ran the job`;
+    const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
+    const fail = (released: ReleasedJob): void =>
+      this.#fail(released, { reason, isFinal: false, holder }, moment);
+    await runSteps(this.#each(this.#workers.remove(id), fail));
+  }
+
+  *#attend({ workers }: KvCommand<"attendance">, moment: Moment): Steps<ResultOf<"attendance">> {
+    for (const { awayAfter, ...id } of workers) {
+      const jobs = this.#workers.attend(id, awayAfter, this.#touched);
+      yield* this.#each(jobs, (released) => this.#return(released, moment));
+      yield this.#tables.makeRoom();
+    }
+    return OK;
+  }
+
+  /** Handles the jobs that a worker has lost. */
+  *#each(jobs: readonly ReleasedJob[], handle: (released: ReleasedJob) => void): Steps<typeof OK> {
+    for (const { queue, jobKey } of jobs) {
+      handle({ queue: this.records.queues.linked(queue.name), jobKey });
+      yield this.#tables.makeRoom();
+    }
+    return OK;
+  }
+
+  /**
+   * Starts jobs in all queues that have changed. Must be called after each command, and when everything that expires at this moment was
+   * removed. Otherwise, a worker whose lease ends now could get a job.
+   */
+  assign({ time }: Moment): Promise<void> | void {
+    if (!this.#touched.isEmpty)
+      return runSteps(this.#touched.takeAll((name) => this.#assign(name, time)));
+  }
+
+  *#assign(name: string, time: number): Steps {
+    const { queues } = this.records;
+    // A queue does not exist if the transaction that has created it was undone.
+    const queue = queues.open(name);
+    this.#listener.onQueue(name, queue);
+    if (queue === undefined) return;
+    while (this.#workers.startNext(queues.linked(name), time)) yield this.#tables.makeRoom();
+    this.finished.trim(queues.read(name), time);
+    yield this.#tables.makeRoom();
+  }
+
+  /** Returns a queue that can be changed, and makes sure that it starts jobs after this command. */
+  #openQueue(name: string, { time }: Moment): Queue {
+    this.#touched.add(name);
+    const found = this.records.queues.open(name);
+    if (found !== undefined) return found;
+    const queue = newQueue(name, time);
+    queue.deaths = this.#removal.deaths;
+    this.records.queues.add(name, queue);
+    return queue;
+  }
+
+  #publish({ topic, id, data, nonce }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
+    const queues = this.topics.get(topic) ?? [];
+    const full = queues.find((name) => isFull(this.records.queues.get(name)));
+    if (full !== undefined) return { ...FULL, queue: full };
+    for (const queue of queues) this.#enqueue({ queue, id, data, nonce }, moment);
+    return OK;
+  }
+
+  *#enqueueAll({ jobs }: KvCommand<"job-pack">, moment: Moment): Steps<ResultOf<"job-pack">> {
+    const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
+    for (const [at, job] of jobs.entries()) {
+      const status = job && this.#enqueue(job, moment).status;
+      if (status === "updated" || status === "full") result[status].push(at);
+      yield this.#tables.makeRoom();
+    }
+    return result;
+  }
+
+  #enqueue(operation: Omit<EnqueueOperation, "type">, moment: Moment): ResultOf<"enqueue"> {
+    const { queue: name, id } = operation;
+    const jobKey = keyOfJob(name, id);
+    const queue = this.#openQueue(name, moment);
+    // Most ids come from clients, and rise. So there is usually no need to search the database.
+    const isHighest = id > queue.highestId;
+    const found = isHighest ? undefined : this.records.jobs.get(jobKey);
+    const isUpdated = found !== undefined && this.#update(queue, jobKey, operation, moment);
+    if (!isUpdated && isFull(queue)) return FULL;
+    if (isHighest) queue.highestId = id;
+    else this.deadLetters.supersede(queue, jobKey);
+    if (isUpdated) return UPDATED;
+    const due = dueTimeOf(operation, moment);
+    if (found === undefined) {
+      this.#add(queue, jobKey, newJob(operation), due.dueAt, moment);
+    } else {
+      this.records.jobs.linked(jobKey).hasSuccessor = true;
+      this.#successors.set(jobKey, { ...contentOf(operation), ...due });
+      queue.waiting += 1;
+    }
+    return ADDED;
+  }
+
+  /**
+   * Replaces the job that runs last. So if the first one is retried, older data does not run after newer data. With the same data, it stays
+   * the same job. Returns false if the job has begun and has no successor.
+   */
+  #update(
+    queue: Queue,
+    jobKey: string,
+    operation: Omit<EnqueueOperation, "type">,
+    moment: Moment,
+  ): boolean {
+    const job = this.records.jobs.linked(jobKey);
+    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    const last = successor ?? job;
+    const isSame = last.data === operation.data;
+    const { nonce } = isSame ? last : operation;
+    const next = { ...contentOf(operation), nonce, ...dueTimeOf(operation, moment) };
+    if (successor !== undefined) {
+      this.#successors.set(jobKey, next);
+      return true;
+    }
+    if (job.state === "running" || job.progress !== undefined) return false;
+    if (!isSame) Object.assign(job, { attempt: 0, report: undefined, error: undefined });
+    this.#backlog.change(queue, jobKey, next, moment.time);
+    return true;
+  }
+
+  #reschedule(command: KvCommand<"reschedule">, moment: Moment): ResultOf<"reschedule"> {
+    const jobKey = keyOfJob(command.queue, command.id);
+    const job = this.records.jobs.get(jobKey);
+    const due = dueTimeOf(command, moment);
+    const successor = this.#successors.get(jobKey);
+    if (successor !== undefined) this.#successors.set(jobKey, { ...successor, ...due });
+    if (job === undefined || job.state === "running") return successor ? OK : NOT_FOUND;
+    const queue = this.#openQueue(job.queue, moment);
+    this.#backlog.change(queue, jobKey, { ...contentOf(job), ...due }, moment.time);
+    return OK;
+  }
+
+  #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { index, time }: Moment): void {
+    job.index = index;
+    job.addedAt = time;
+    this.records.jobs.add(jobKey, job);
+    if (dueAt > time || job.at !== undefined) this.#backlog.delay(queue, jobKey, job, dueAt);
+    else this.#backlog.add(queue, jobKey, job, time);
+  }
+
+  /** Removes a job that has ended. The job that waits for its key can run now, and its successor becomes a job. */
+  #remove({ queue, jobKey }: ReleasedJob, moment: Moment): void {
+    const job = this.records.jobs.read(jobKey);
+    this.#backlog.releaseKey(queue, job);
+    this.records.jobs.delete(jobKey);
+    this.#listener.onChange(jobKey);
+    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    if (successor === undefined) return;
+    this.#successors.delete(jobKey);
+    queue.waiting -= 1;
+    const next = newJob({ ...successor, queue: job.queue, id: job.id });
+    this.#add(queue, jobKey, next, successor.dueAt, moment);
+  }
+
+  #record({ claim, progress, step, ...worker }: KvCommand<"record">): ResultOf<"record"> {
+    const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
+    if (jobKey === undefined || this.#isWithdrawn(jobKey)) return LOST;
+    const job = this.records.jobs.linked(jobKey);
+    job.progress = progress;
+    enterStep(job, step);
+    return OK;
+  }
+
+  *#report({ reports, ...worker }: KvCommand<"report">): Steps<ResultOf<"report">> {
+    for (const { claim, report } of reports) {
+      const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
+      if (jobKey !== undefined) this.records.jobs.linked(jobKey).report = report;
+      yield this.#tables.makeRoom();
+    }
+    return OK;
+  }
+
+  #isWithdrawn(jobKey: string): boolean {
+    return this.records.jobs.get(jobKey)?.withdrawal !== undefined;
+  }
+
+  *#finish(
+    command: KvCommand<"finish">,
+    moment: Moment,
+    execute: Execute,
+  ): Steps<ResultOf<"finish">> {
+    const workerKey = keyOfWorker(command);
+    const ends: EndResult[] = [];
+    for (const end of command.ends) {
+      const jobKey = this.#workers.jobOf(workerKey, end.claim);
+      if (jobKey === undefined) ends.push(LOST_CLAIM);
+      else if (this.#isWithdrawn(jobKey)) {
+        this.#endWithdrawn(this.#workers.release(workerKey, jobKey), moment);
+        ends.push(LOST_CLAIM);
+      } else {
+        // The operations save and discard records, so no record may be open.
+        const hasWrites = end.type === "done" && end.operations.length > 0;
+        const reason = hasWrites ? yield* execute(end.operations, moment) : undefined;
+        ends.push(this.#end(workerKey, jobKey, end, reason, moment));
+      }
+      yield this.#tables.makeRoom();
+    }
+    return { status: "finished", ends };
+  }
+
+  /** Ends a claim. `reason` says why the operations of the job were refused. */
+  #end(
+    workerKey: string,
+    jobKey: string,
+    end: JobEnd,
+    reason: string | undefined,
+    moment: Moment,
+  ): EndResult {
+    const released = this.#workers.release(workerKey, jobKey);
+    const { queue } = released;
+    this.#touched.add(queue.name);
+    const holder = this.#leases.get(Number.parseInt(workerKey, 10));
+    if (reason !== undefined) {
+      this.#fail(released, { reason, isFinal: false, holder }, moment);
+      return { status: "refused", reason };
+    }
+    switch (end.type) {
+      case "done":
+      case "undone":
+        onSuccess(queue, moment.time);
+        queue[end.type === "done" ? "finished" : "undone"] += 1;
+        this.finished.add(this.records.jobs.read(jobKey), endingOf(end), moment, holder);
+        this.#remove(released, moment);
+        break;
+      case "failed":
+        this.#fail(released, { reason: end.reason, isFinal: false, holder }, moment);
+        break;
+      case "dead":
+        this.#bury(released, { reason: end.reason, isFinal: end.isFinal, holder }, moment);
+        break;
+      case "postponed":
+        this.#postpone(released, timeAfter(moment, end.delayMs));
+        break;
+      case "returned":
+        this.#return(released, moment);
+    }
+    return ENDED;
+  }
+
+  /** Adds a job again whose attempt does not count. */
+  #return(released: ReleasedJob, moment: Moment): void {
+    if (this.#endWithdrawn(released, moment)) return;
+    const { queue, jobKey } = released;
+    const job = this.records.jobs.linked(jobKey);
+    job.attempt -= 1;
+    this.#touched.add(queue.name);
+    this.#backlog.add(queue, jobKey, job, moment.time);
+  }
+
+  /** Delays a job until a cluster time. Its attempt does not count. */
+  #postpone({ queue, jobKey }: ReleasedJob, until: number): void {
+    const job = this.records.jobs.linked(jobKey);
+    job.attempt -= 1;
+    this.#backlog.delay(queue, jobKey, job, until);
+  }
+
+  #fail(released: ReleasedJob, failure: Failure, moment: Moment): void {
+    if (this.#endWithdrawn(released, moment)) return;
+    const { queue, jobKey } = released;
+    const job = this.records.jobs.linked(jobKey);
+    const { attempt } = job;
+    job.error = failure.reason;
+    this.#touched.add(queue.name);
+    onFailure(queue, moment.time);
+    const limits = limitsFor(queue, job);
+    if (attempt >= limits.maxAttempts) return this.#bury(released, failure, moment);
+    const delayMs = retryDelay(limits, attempt, `${moment.index}/${attempt}/${jobKey}`);
+    this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
+  }
+
+  /** Makes a job a dead letter. If it has progress that was not undone yet, the job first runs again to undo it, unless `isFinal` is set. */
+  #bury(released: ReleasedJob, { reason, isFinal, holder }: Failure, moment: Moment): void {
+    const { queue, jobKey } = released;
+    const job = this.records.jobs.linked(jobKey);
+    if (job.progress !== undefined && !job.isUndoing && !isFinal) {
+      noteCause(job, reason);
+      job.error = reason;
+      job.isUndoing = true;
+      job.attempt = 0;
+      return this.#backlog.add(queue, jobKey, job, moment.time);
+    }
+    const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
+    this.deadLetters.add(queue, jobKey, job, fullReason, (holder?.epoch ?? 0) + moment.time);
+    this.finished.delete(queue.name, job.id);
+    this.#listener.onDeadLetter(queue.name);
+    this.#remove(released, moment);
+  }
+
+  async #redrive(
+    { queue: name, id, after = 0, until }: KvCommand<"redrive">,
+    moment: Moment,
+  ): Promise<ResultOf<"redrive">> {
+    let count = 0;
+    const end = until ?? this.records.queues.get(name)?.deaths ?? 0;
+    const { found, last } = await this.deadLetters.between(name, after, end, id);
+    for (const [letterKey, letter] of found) {
+      const jobKey = keyOfJob(name, letter.id);
+      if (this.records.jobs.get(jobKey) !== undefined) continue;
+      // Older data must not run after newer data. But the steps that a saga has started must still be undone.
+      const isSuperseded = this.deadLetters.isSuperseded(jobKey, letterKey);
+      if (isSuperseded && letter.progress === undefined) continue;
+      const queue = this.#openQueue(name, moment);
+      this.deadLetters.delete(queue, letterKey, letter);
+      const job = newJob(
+        { ...letter, queue: name },
+        letter.progress,
+        letter.isUndoing || isSuperseded,
+      );
+      job.saga = letter.saga;
+      this.#add(queue, jobKey, job, moment.time, moment);
+      count += 1;
+      await this.#tables.makeRoom();
+    }
+    return { status: "redriven", count, after: last, until: end };
+  }
+
+  #delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
+    const jobKey = keyOfJob(queue, id);
+    const hasEnded = this.finished.delete(queue, id) || this.deadLetters.has(jobKey);
+    if (hasEnded) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
+    return this.withdraw(jobKey, "deleted", moment) || hasEnded ? OK : NOT_FOUND;
+  }
+
+  async #deleteDeadLetters(
+    { queue: name, withProgress, after, until }: KvCommand<"delete-dead-letters">,
+    moment: Moment,
+  ): Promise<ResultOf<"delete-dead-letters">> {
+    const end = until ?? this.records.queues.get(name)?.deaths ?? 0;
+    const { found, last } = await this.deadLetters.between(name, after, end);
+    const letters = found.filter(([, { progress }]) => withProgress || progress === undefined);
+    for (const [letterKey, letter] of letters)
+      this.deadLetters.delete(this.#openQueue(name, moment), letterKey, letter);
+    const [count, kept] = [letters.length, found.length - letters.length];
+    return { status: "deleted", count, kept, after: last, until: end };
+  }
+
+  #subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">): ResultOf<"subscribe"> {
+    const others = (this.topics.get(topic) ?? []).filter((name) => name !== queue);
+    if (isSubscribed && others.length >= MAX_SUBSCRIPTIONS) return FULL;
+    const queues = isSubscribed ? [...others, queue] : others;
+    if (queues.length > 0) this.topics.set(topic, queues);
+    else this.topics.delete(topic);
+    return OK;
+  }
+}
+
+function dueTimeOf(
+  { delayMs = 0, at }: Pick<EnqueueOperation, "delayMs" | "at">,
+  moment: Moment,
+): DueTime {
+  return { dueAt: delayMs === 0 ? moment.time : timeAfter(moment, delayMs), at };
+}
+
+function endingOf(end: Extract<JobEnd, { readonly type: "done" | "undone" }>): Ending {
+  if (end.type === "undone") return { state: "undone" };
+  return { state: "done", result: end.result, resultProblem: end.resultProblem };
+}
+
+function isFull(queue: Readonly<Queue> | undefined): boolean {
+  return queue !== undefined && queue.waiting + queue.delayed >= MAX_WAITING;
+}

@@ -1,0 +1,245 @@
+/** The records of queues, jobs and workers. */
+
+import { PRIORITIES } from "../../protocol/job-operations.ts";
+import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
+import type {
+  QueueSettings,
+  QueueStatus,
+  SagaPosition,
+  SettingsChanges,
+  WorkerId,
+} from "../../protocol/jobs.ts";
+import type { LinkedList, Links } from "../linked-records.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { Drafts, UndoableTables } from "../undoable-tables.ts";
+import { newPace } from "./retries-and-rates.ts";
+import type { Pace } from "./retries-and-rates.ts";
+
+type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
+
+const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
+
+/** A queue. It exists from the first command that names it, until it is removed. */
+export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
+  /** For each priority, the jobs that can start now. */
+  readonly ready: readonly Level[];
+  /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
+  readonly free: string[];
+  /** Number of jobs that were added or became ready since the queue exists. */
+  order: number;
+  /** The highest id that a job of this queue had. */
+  highestId: string;
+  /** The position of the latest dead letter. It rises by one with each job that dies. */
+  deaths: number;
+  /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
+  wakeAt: number;
+}
+
+/** Jobs that can start, and have the same priority and group. */
+export interface Lane extends LinkedList {
+  /** The lane of a priority that has jobs and the lowest turn starts the next job. */
+  turn: number;
+}
+
+/** The jobs of a priority that can start. The level itself is the lane of those without a group. */
+export interface Level extends Lane {
+  /** The lanes of the groups, in the order of their turns. */
+  readonly groups: LinkedList;
+  /** The highest turn so far. */
+  turns: number;
+}
+/** The ways to end a job from outside. Only the progress of a cancelled job is undone. */
+export type Withdrawal = "cancelled" | "deleted";
+
+/** The data and the options of a job, except for its time. The last `enqueue` of its id replaces all of them. */
+export interface JobContent {
+  readonly data: string;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  readonly group: string | undefined;
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+}
+
+/** Says when a job becomes due. */
+export interface DueTime {
+  /** Cluster time in milliseconds at which the job becomes due, unless it is an appointment. */
+  readonly dueAt: number;
+  /** The appointment, in milliseconds since 1970. */
+  readonly at: number | undefined;
+}
+
+/** A job that has not ended. */
+export interface Job extends JobContent, Links {
+  readonly queue: string;
+  readonly id: string;
+  /** "blocked": the job is due, but another job holds its key. */
+  state: "delayed" | "blocked" | "ready" | "running";
+  /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
+  time: number;
+  /** The moment in milliseconds since 1970 at which an appointment becomes due. `undefined` as soon as it is due. */
+  at: number | undefined;
+  /** The value of `order` of the queue when the job was added or became ready. */
+  order: number;
+  /** Whether the job holds its key. It does from the moment at which it is due and no other job holds the key, until its end. */
+  holdsKey: boolean;
+  /** Number of attempts, including the present one. */
+  attempt: number;
+  /** Key of the worker that runs the job. */
+  worker: string | undefined;
+  progress: string | undefined;
+  saga: SagaPosition | undefined;
+  isUndoing: boolean;
+  /** Whether there is a further job with this id, which waits until this one has ended. */
+  hasSuccessor: boolean;
+  /** Set if the job was cancelled or deleted while it runs. This takes effect when its claim ends. */
+  withdrawal: Withdrawal | undefined;
+  /** The log index and the cluster time at which the job was added or redriven. A successor gets them when the job before it ends. */
+  index: number;
+  addedAt: number;
+  /** The last progress that a handler has reported, as JSON text. Unlike `progress`, it is only shown. */
+  report: string | undefined;
+  /** The reason of the last failure. */
+  error: string | undefined;
+}
+
+/** A job that waits until another one with the same id has ended. */
+export interface Successor extends JobContent, DueTime {}
+
+export interface Worker {
+  readonly queue: string;
+  concurrency: number;
+  /** Number of claims so far. It is also the number of the last one. */
+  claims: number;
+  /** The claims of the running jobs, in ascending order. */
+  readonly running: number[];
+  /** The keys of these jobs, in the same order. */
+  readonly jobs: string[];
+  /** Those of the claims whose jobs were cancelled or deleted. */
+  aborted: readonly number[];
+  /** Number of such claims so far. */
+  aborts: number;
+  /** Whether the leader has found that the worker does not ask for its jobs. It gets none then. */
+  isAway: boolean;
+}
+
+export function keyOfJob(queue: string, id: string): string {
+  return `${queue}\0${id}`;
+}
+
+export function keyOfWorker({ lease, request }: WorkerId): string {
+  return `${lease}/${request}`;
+}
+
+/** Returns the content of an operation, a job or a dead letter. */
+export function contentOf(source: Omit<EnqueueOperation, "type" | "queue" | "id">): JobContent {
+  const { data, key, priority = "normal", group, nonce, limits } = source;
+  return { data, key, priority, group, nonce, limits };
+}
+
+/** Returns a job that is not in any list yet. */
+export function newJob(
+  source: Omit<EnqueueOperation, "type">,
+  progress?: string,
+  isUndoing: boolean = false,
+): Job {
+  const { queue, id, at } = source;
+  return {
+    queue,
+    id,
+    ...contentOf(source),
+    state: "ready",
+    time: 0,
+    at,
+    order: 0,
+    holdsKey: false,
+    attempt: 0,
+    worker: undefined,
+    progress,
+    saga: undefined,
+    isUndoing,
+    hasSuccessor: false,
+    withdrawal: undefined,
+    index: 0,
+    addedAt: 0,
+    report: undefined,
+    error: undefined,
+    previous: undefined,
+    next: undefined,
+  };
+}
+
+/** Returns an empty queue. `time` is the cluster time in milliseconds. */
+export function newQueue(name: string, time: number): Queue {
+  return {
+    name,
+    ...DEFAULT_SETTINGS,
+    isPaused: false,
+    waiting: 0,
+    delayed: 0,
+    running: 0,
+    dead: 0,
+    finished: 0,
+    undone: 0,
+    ready: PRIORITIES.map(() => ({ ...NO_RECORDS, turn: 0, groups: { ...NO_RECORDS }, turns: 0 })),
+    free: [],
+    workers: 0,
+    order: 0,
+    highestId: "",
+    deaths: 0,
+    wakeAt: 0,
+    ...newPace(time),
+  };
+}
+
+/** The records that change often. */
+export class JobRecords {
+  readonly queues: Drafts<Queue>;
+  readonly jobs: Drafts<Job>;
+  readonly workers: Drafts<Worker>;
+  /** For each key of a job that is held, the jobs that wait for it. */
+  readonly keys: Drafts<LinkedList>;
+  /** The lanes of the groups that have jobs which can start. */
+  readonly groups: Drafts<Lane & Links>;
+
+  constructor(tables: UndoableTables) {
+    this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
+    this.jobs = tables.drafts("jobs", plainCodec<Job>());
+    this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
+    this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
+    this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
+  }
+}
+
+function copyOfQueue(queue: Queue): Queue {
+  const ready = queue.ready.map((level) => ({ ...level, groups: { ...level.groups } }));
+  return { ...queue, ready, free: queue.free.slice() };
+}
+
+function copyOfWorker(worker: Worker): Worker {
+  return { ...worker, running: worker.running.slice(), jobs: worker.jobs.slice() };
+}
+
+/** Changes the settings that are given. `null` selects the default. */
+export function changeSettings(settings: QueueSettings, changes: SettingsChanges): void {
+  for (const name of Object.keys(changes) as (keyof QueueSettings)[]) {
+    const value = changes[name];
+    if (value !== undefined) Reflect.set(settings, name, value ?? DEFAULT_SETTINGS[name]);
+  }
+  // The old maximum must not take away the effect of a longer back-off.
+  if (changes.maxMs === undefined)
+    Object.assign(settings, { maxMs: Math.max(settings.maxMs, changes.baseMs ?? 0) });
+}
+
+/** Returns the limits that apply to a job: its own, or else those of its queue. */
+export function limitsFor(
+  queue: QueueSettings,
+  { limits }: { readonly limits: JobLimits | undefined },
+): Pick<QueueSettings, keyof JobLimits> {
+  if (limits === undefined) return queue;
+  const { maxAttempts, baseMs, maxMs, timeoutMs } = queue;
+  const combined = { ...DEFAULT_SETTINGS, maxAttempts, baseMs, maxMs, timeoutMs };
+  changeSettings(combined, limits);
+  return combined;
+}

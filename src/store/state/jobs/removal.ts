@@ -1,0 +1,78 @@
+/** Empties and removes queues, in commands of bounded size. */
+
+import type { Table } from "../../../raft/interfaces/tables.ts";
+import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
+import { NOT_FOUND, OK } from "../../protocol/results.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import { lengthOfJob, PART } from "./dead-letters.ts";
+import { keyOfJob } from "./records.ts";
+import type { JobRecords, Queue } from "./records.ts";
+
+/** Deletes the successor of a job, and the job itself if `isWhole` is set. */
+type Delete = (jobKey: string, isWhole: boolean) => void;
+
+const DEATHS = "deaths";
+
+export class QueueRemoval {
+  readonly #records: JobRecords;
+  readonly #tables: UndoableTables;
+  readonly #marks: Table<number>;
+
+  constructor(tables: UndoableTables, records: JobRecords) {
+    this.#records = records;
+    this.#tables = tables;
+    this.#marks = tables.table("removed-queues", plainCodec());
+  }
+
+  /**
+   * The highest position that a dead letter of a removed queue had. New queues continue from there, because a client can still wait for
+   * the dead letters after it.
+   */
+  get deaths(): number {
+    return this.#marks.get(DEATHS) ?? 0;
+  }
+
+  async empty(command: KvCommand<"empty-queue">, remove: Delete): Promise<ResultOf<"empty-queue">> {
+    const { queue: name, withBegun, after } = command;
+    const { jobs, queues } = this.#records;
+    const until = command.until ?? queues.get(name)?.highestId ?? "";
+    const start = after === undefined ? keyOfJob(name, "") : `${keyOfJob(name, after)}\0`;
+    const before = backlogOf(queues.get(name));
+    let [kept, read, length] = [0, 0, 0];
+    let next: ResultOf<"empty-queue">["next"];
+    // A range has only saved records, and members differ in where their batches end.
+    jobs.save();
+    for await (const [jobKey, job] of jobs.range({ start, end: `${keyOfJob(name, until)}\0` })) {
+      const isRunning = job.state === "running";
+      const isWhole = withBegun || (!isRunning && job.progress === undefined);
+      if (!isWhole && !isRunning) kept += 1;
+      remove(jobKey, isWhole);
+      await this.#tables.makeRoom();
+      read += 1;
+      length += lengthOfJob(job);
+      if (read < PART.jobs && length < PART.length) continue;
+      next = { after: job.id, until };
+      break;
+    }
+    return { status: "emptied", count: before - backlogOf(queues.get(name)), kept, next };
+  }
+
+  /** Deletes the record of a queue. If workers or jobs still need the record, resets it instead. */
+  remove(name: string): ResultOf<"remove-queue"> {
+    const queue = this.#records.queues.open(name);
+    if (queue === undefined) return NOT_FOUND;
+    if (backlogOf(queue) + queue.running + queue.dead + queue.workers > 0) {
+      Object.assign(queue, DEFAULT_SETTINGS, { isPaused: false, finished: 0, undone: 0 });
+      return OK;
+    }
+    if (queue.deaths > this.deaths) this.#marks.set(DEATHS, queue.deaths);
+    this.#records.queues.delete(name);
+    return OK;
+  }
+}
+
+function backlogOf(queue: Readonly<Queue> | undefined): number {
+  return queue === undefined ? 0 : queue.waiting + queue.delayed;
+}

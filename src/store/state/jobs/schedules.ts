@@ -1,0 +1,188 @@
+/**
+ * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader decides with the agreed wall time which occurrence is
+ * due and computes the next one, and all members apply its decision. Each decision names the revision of the schedule that the leader has seen.
+ * So each occurrence adds one job, even if two leaders have decided about it or the schedule has changed in the meantime.
+ */
+
+import type { LogIndex } from "../../../raft/core/types.ts";
+import type { Table, Tables } from "../../../raft/interfaces/tables.ts";
+import type { ResultOf } from "../../protocol/commands.ts";
+import type { QueryForJobs } from "../../protocol/jobs.ts";
+import { FULL, OK } from "../../protocol/results.ts";
+import type {
+  ClockCommand,
+  ScheduleSettings,
+  ScheduleStatus,
+  ScheduleStep,
+  SetScheduleCommand,
+  SkipReason,
+} from "../../protocol/schedules.ts";
+import type { Moment } from "../moment.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { Jobs } from "./jobs.ts";
+
+/** Maximum number of schedules. */
+export const MAX_SCHEDULES = 10_000;
+
+export const MINUTE = 60_000;
+
+export interface Schedule extends ScheduleStatus, ScheduleSettings {
+  /** Log index of the last change of this record. */
+  readonly revision: LogIndex;
+  /** The highest occurrence that has added a job, if the clocks were set back since. */
+  readonly highest?: number | undefined;
+  /** From this occurrence up to `last`, none was missed. */
+  readonly since?: number | undefined;
+}
+
+export class Schedules {
+  readonly #table: Table<Schedule>;
+  readonly #jobs: Jobs;
+  readonly #onChange: (name: string, checkAt: number | undefined) => void;
+  readonly #names = new Set<string>();
+
+  /** `onChange` gets the wall time at which the leader must look at a schedule: 0 for at once, and `undefined` if it was deleted. */
+  constructor(
+    tables: Tables,
+    jobs: Jobs,
+    onChange: (name: string, checkAt: number | undefined) => void,
+  ) {
+    this.#table = tables.table("schedules", plainCodec());
+    this.#jobs = jobs;
+    this.#onChange = onChange;
+  }
+
+  /** Must be called after the tables were opened or restored. */
+  async load(): Promise<void> {
+    await this.#jobs.appointments.load();
+    this.#names.clear();
+    for await (const [name] of this.#table.range()) {
+      this.#names.add(name);
+      this.#onChange(name, 0);
+    }
+  }
+
+  get(name: string): Schedule | undefined {
+    return this.#table.get(name);
+  }
+
+  /** Creates or changes a schedule. A changed one keeps `next`: if that has just passed, the new settings also apply to the time since then. */
+  set(command: SetScheduleCommand, { index }: Moment): ResultOf<"set-schedule"> {
+    const { type: _, ...settings } = command;
+    const { name } = settings;
+    const found = this.#table.get(name);
+    if (found === undefined && this.#names.size >= MAX_SCHEDULES) return FULL;
+    this.#names.add(name);
+    if (found !== undefined && hasSettings(found, settings)) return OK;
+    const { last, next, highest, since } = found ?? {};
+    this.#table.set(name, {
+      ...settings,
+      ...skipsOf(found),
+      revision: index,
+      last,
+      next,
+      highest,
+      since,
+    });
+    this.#onChange(name, 0);
+    return OK;
+  }
+
+  delete(name: string): ResultOf<"delete-schedule"> {
+    this.#names.delete(name);
+    this.#table.delete(name);
+    this.#onChange(name, undefined);
+    return OK;
+  }
+
+  /**
+   * Adds the jobs that are due. The caller must then assign them to workers. `onDue` is called after each appointment, and can let the event
+   * loop handle other events.
+   */
+  async execute(
+    { time, steps = [] }: ClockCommand,
+    moment: Moment,
+    onDue: () => Promise<void> | undefined,
+  ): Promise<ResultOf<"clock">> {
+    for await (const due of this.#jobs.appointments.takeDue(time)) {
+      this.#jobs.onDeadline(due, moment);
+      await onDue();
+    }
+    for (const step of steps) this.#carryOut(step, time, moment);
+    return OK;
+  }
+
+  /** Returns schedules in order of their names. */
+  async list({ after, limit }: QueryForJobs<"schedules">): Promise<readonly ScheduleStatus[]> {
+    const schedules: ScheduleStatus[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    for await (const [, schedule] of this.#table.range({ start })) {
+      if (schedules.length === limit) break;
+      const { data: _, revision: __, highest: ___, since: ____, ...status } = schedule;
+      schedules.push(status);
+    }
+    return schedules;
+  }
+
+  #carryOut(
+    { name, revision, occurrence, next, missed }: ScheduleStep,
+    time: number,
+    moment: Moment,
+  ): void {
+    const schedule = this.#table.get(name);
+    if (schedule?.revision !== revision) return;
+    let { last, highest, since } = schedule;
+    let skips = withSkip(skipsOf(schedule), missed, schedule.isQueueFull ? "full" : "late");
+    if (this.#isSkipped(schedule)) skips = withSkip(skips, occurrence, "overlap");
+    else if (occurrence !== undefined) {
+      const { queue, data } = schedule;
+      const job = { type: "enqueue", queue, id: jobIdOf(name, occurrence), data } as const;
+      if (this.#jobs.operate(job, moment).status === "full") {
+        // The leader tries again as long as the occurrence is not too old.
+        this.#onChange(name, Math.min(next, time + MINUTE));
+        this.#table.set(name, { ...schedule, isQueueFull: true });
+        return;
+      }
+      const before = Math.max(last ?? 0, highest ?? 0);
+      highest = before > occurrence ? before : undefined;
+      if (occurrence !== schedule.next || occurrence < (last ?? Infinity)) since = occurrence;
+      last = occurrence;
+    }
+    this.#table.set(name, {
+      ...schedule,
+      ...skips,
+      revision: moment.index,
+      last,
+      next,
+      highest,
+      since,
+    });
+    this.#onChange(name, next);
+  }
+
+  #isSkipped({ name, overlap, queue, last }: Schedule): boolean {
+    return overlap === "skip" && last !== undefined && this.#jobs.has(queue, jobIdOf(name, last));
+  }
+}
+
+type Skips = Pick<Schedule, "skipped" | "lastSkipped" | "isQueueFull">;
+
+/** Returns what a schedule keeps about skipped occurrences when it changes. */
+function skipsOf({ skipped = 0, lastSkipped }: Partial<Skips> = {}): Skips {
+  return { skipped, lastSkipped, isQueueFull: false };
+}
+
+function withSkip(skips: Skips, at: number | undefined, reason: SkipReason): Skips {
+  if (at === undefined) return skips;
+  return { ...skips, skipped: skips.skipped + 1, lastSkipped: { at, reason } };
+}
+
+/** Returns the id of the job of an occurrence, such as "report/2030-01-01T00:00Z". It has seconds unless they are 0. */
+function jobIdOf(name: string, occurrence: number): string {
+  return `${name}/${new Date(occurrence).toISOString().replace(/(:00)?\.000Z/, "Z")}`;
+}
+
+function hasSettings(schedule: Schedule, settings: ScheduleSettings): boolean {
+  const names = Object.keys(settings) as (keyof ScheduleSettings)[];
+  return names.every((name) => schedule[name] === settings[name]);
+}

@@ -1,0 +1,288 @@
+/** The keys of the store: an ordered map from keys to values, each with the log index of its last write. */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { KvChange } from "../protocol/changes.ts";
+import type { KeyItem } from "../protocol/commands.ts";
+import { isJobOperation } from "../protocol/job-operations.ts";
+import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
+import type { Expiry, KvOperation, RangeQuery } from "../protocol/keys.ts";
+import { changeBy } from "../protocol/new-value.ts";
+import { LOST, OK, OVERLOADED } from "../protocol/results.ts";
+import type {
+  KvEntry,
+  KvOperationResult,
+  KvRangeAnswer,
+  VersionedValue,
+} from "../protocol/results.ts";
+import { MAX_TOUCHED_LENGTH } from "../protocol/transactions.ts";
+import { lengthOf, MAX_VALUE_LENGTH } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import type { Deadline } from "./deadlines.ts";
+import { Deadlines } from "./deadlines.ts";
+import type { Leases } from "./leases.ts";
+import { timeAfter } from "./moment.ts";
+import type { Moment } from "./moment.ts";
+import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
+import type { UndoableTables } from "./undoable-tables.ts";
+import { WallTime } from "./wall-time.ts";
+
+/** A permanent key has none of the properties of an `Expiry`. */
+const PERMANENT = {};
+
+export class Keys {
+  readonly #table: Table<VersionedValue>;
+  readonly expiries: Expiries;
+  readonly #beforeChange: (key: string) => void;
+  readonly #changes = new LastChanges((key) => this.#table.get(key)?.value);
+
+  constructor(
+    tables: UndoableTables,
+    deadlines: Deadlines,
+    leases: Leases,
+    beforeChange: (key: string) => void,
+  ) {
+    tables.onUndo(() => this.load());
+    this.#table = tables.table("keys", versionedValueCodec);
+    this.#beforeChange = beforeChange;
+    this.expiries = new Expiries(tables, deadlines, leases);
+  }
+
+  /** Must be called after the tables were opened or restored. Forgets the changes that were not taken. */
+  load(): void {
+    this.expiries.load();
+    this.#changes.take();
+  }
+
+  /** Returns the last change of each key since the last call. Must be called after each command. */
+  takeChanges(): Iterable<KvChange> {
+    return this.#changes.take();
+  }
+
+  /** Returns whether the keys of these items have values that are too large for one command. It stops reading them at the limit. */
+  areTooLarge(items: readonly KeyItem[]): boolean {
+    if (items.length * MAX_VALUE_LENGTH <= MAX_TOUCHED_LENGTH) return false;
+    const keys = items.flatMap((item) => ("type" in item && isJobOperation(item) ? [] : item.key));
+    let length = 0;
+    for (const key of new Set(keys)) {
+      const found = this.#table.get(key);
+      if (found !== undefined && (length += lengthOf(found.value)) > MAX_TOUCHED_LENGTH)
+        return true;
+    }
+    return false;
+  }
+
+  get(key: string): VersionedValue | undefined {
+    return this.#table.get(key);
+  }
+
+  get table(): Pick<Table<VersionedValue>, "get" | "range"> {
+    return this.#table;
+  }
+
+  async range({ start, end, limit, reverse }: RangeQuery): Promise<KvRangeAnswer> {
+    const entries: KvEntry[] = [];
+    let bytes = 0;
+    for await (const [key, { value, index }] of this.#table.range({ start, end, reverse })) {
+      bytes += key.length + lengthOf(value);
+      if (entries.length === limit || (entries.length > 0 && bytes > MAX_RANGE_BYTES)) {
+        return { type: "range", entries, more: true };
+      }
+      entries.push({ key, value, index });
+    }
+    return { type: "range", entries, more: false };
+  }
+
+  /**
+   * Executes an operation. If its status is not `ok`, nothing has changed. The result has the previous value if the operation failed, has
+   * the option `previous`, or always returns the value.
+   */
+  operate(operation: KvOperation, moment: Moment): KvOperationResult {
+    const { key } = operation;
+    // Reading a value can take longer than everything else, so it is only read if something depends on it.
+    const isBlind = operation.type === "put" && operation.previous !== true;
+    const previous = isBlind ? undefined : this.#table.get(key);
+    if (operation.type === "get") return ok(previous);
+
+    const change = changeBy(operation, previous);
+    if (change.status !== "ok") return { status: change.status, previous };
+    const keepsExpiry =
+      operation.type === "append" || (operation.type === "increment" && previous !== undefined);
+    if (!keepsExpiry) {
+      const expiry = operation.type === "delete" ? PERMANENT : operation;
+      const replaced = this.expiries.replace(key, expiry, moment);
+      if (replaced !== "ok") return replaced === "lost" ? LOST : OVERLOADED;
+    }
+    const { index } = moment;
+    this.#beforeChange(key);
+    if (change.value !== undefined) {
+      this.#table.set(key, { value: change.value, index });
+      this.#changes.add({ type: "put", key, value: change.value, index });
+    } else if (previous !== undefined) {
+      this.#table.delete(key);
+      this.#changes.add({ type: "delete", key, value: undefined, index });
+    }
+    const returnsPrevious = operation.type === "increment" || operation.previous === true;
+    return returnsPrevious ? ok(previous) : OK;
+  }
+
+  /** Deletes a key that is due or whose lease has ended. */
+  expire(key: string, moment: Moment): void {
+    this.expiries.replace(key, PERMANENT, moment);
+    this.#beforeChange(key);
+    this.#table.delete(key);
+    this.#changes.add({ type: "expire", key, value: undefined, index: moment.index });
+  }
+}
+
+function ok(previous: VersionedValue | undefined): KvOperationResult {
+  return previous === undefined ? OK : { status: "ok", previous };
+}
+
+/** The reason why a key expires. It has either a deadline or a lease. */
+interface KeyExpiry {
+  /** The first cluster time at which the key has expired. */
+  readonly deadline: number | undefined;
+  readonly lease: LogIndex | undefined;
+  /** The deadline in milliseconds since 1970, if the clocks agreed at the write. The earlier one of the two ends the key. */
+  readonly end?: number | undefined;
+}
+
+/** A read looks at so many overdue keys. If there are more, it waits in any case. */
+const MAX_OVERDUE = 1000;
+
+/** Key of the only record in the table of the total. Without a record, the total is 0. */
+const TOTAL = "total";
+
+/** The keys that expire, either at a time or together with a lease. Permanent keys have no record here. */
+export class Expiries {
+  readonly wallTime: WallTime;
+  /** The deadlines of keys by the wall clock. */
+  readonly ends: Deadlines;
+  readonly #expiries: Table<KeyExpiry>;
+  readonly #totals: Table<number>;
+  readonly #deadlines: Deadlines;
+  readonly #leases: Leases;
+  /** Number of records. While it is 0, permanent keys are written without a look-up. */
+  #total = 0;
+
+  constructor(tables: Tables, deadlines: Deadlines, leases: Leases) {
+    this.#expiries = tables.table("key-expiries", plainCodec());
+    this.#totals = tables.table("key-expiry-totals", plainCodec());
+    this.wallTime = new WallTime(tables);
+    this.ends = new Deadlines(tables, "key-ends");
+    this.#deadlines = deadlines;
+    this.#leases = leases;
+  }
+
+  /** Reads the total. Must be called after the tables were opened or restored, or after changes of them were undone. */
+  load(): void {
+    this.#total = this.#totals.get(TOTAL) ?? 0;
+    this.wallTime.load();
+  }
+
+  /** Returns whether the lifetime of a key is over at this time of the wall clock. */
+  isOverdue(key: string, wallTime: number): boolean {
+    return wallTime >= (this.#expiries.get(key)?.end ?? Infinity);
+  }
+
+  /** Like `isOverdue`, for any of the keys that `isRead` accepts. */
+  async hasOverdue(isRead: (key: string) => boolean, wallTime: number): Promise<boolean> {
+    let count = 0;
+    for await (const { id } of this.ends.due(wallTime))
+      if (isRead(id) || (count += 1) > MAX_OVERDUE) return true;
+    return false;
+  }
+
+  /**
+   * Replaces the expiry of a key. Without one, the key becomes permanent. Returns "lost" or "full" if the key cannot belong to the
+   * lease, and changes nothing then.
+   */
+  replace(key: string, { ttlMs, lease }: Expiry, moment: Moment): "ok" | "lost" | "full" {
+    if (lease !== undefined) {
+      const attached = this.#leases.attach(lease.id, "key", key);
+      if (attached !== "ok") return attached;
+    }
+    this.#forget(key, lease?.id);
+    if (lease !== undefined) this.#add(key, { deadline: undefined, lease: lease.id });
+    if (ttlMs !== undefined) {
+      const deadline = timeAfter(moment, ttlMs);
+      this.#deadlines.set(deadlineOf(key, deadline));
+      const end = this.wallTime.at(deadline);
+      if (end !== undefined) this.ends.set(deadlineOf(key, end));
+      this.#add(key, { deadline, lease: undefined, end });
+    }
+    return "ok";
+  }
+
+  #add(key: string, expiry: KeyExpiry): void {
+    this.#expiries.set(key, expiry);
+    this.#count(1);
+  }
+
+  /** Removes the expiry of a key, if it has one. The key keeps belonging to the lease `kept`. */
+  #forget(key: string, kept: LogIndex | undefined): void {
+    const expiry = this.#total === 0 ? undefined : this.#expiries.get(key);
+    if (expiry === undefined) return;
+    const { deadline, lease, end } = expiry;
+    if (end !== undefined) this.ends.delete(deadlineOf(key, end));
+    if (deadline !== undefined) this.#deadlines.delete(deadlineOf(key, deadline));
+    if (lease !== undefined && lease !== kept) this.#leases.detach(lease, "key", key);
+    this.#expiries.delete(key);
+    this.#count(-1);
+  }
+
+  #count(by: number): void {
+    this.#total += by;
+    this.#totals.set(TOTAL, this.#total);
+  }
+}
+
+function deadlineOf(key: string, time: number): Deadline {
+  return { time, kind: "key", id: key };
+}
+
+const NONE: readonly KvChange[] = [];
+
+/** The changes of one command: the last one of each key. Their values stay in the table, because they could fill the memory. */
+class LastChanges {
+  readonly #valueOf: (key: string) => StoredValue | undefined;
+  /** The only change of most commands, which need no map. */
+  #first: KvChange | undefined;
+  /** The types of all changes, if there is more than one. */
+  #all: Map<string, KvChange["type"]> | undefined;
+
+  constructor(valueOf: (key: string) => StoredValue | undefined) {
+    this.#valueOf = valueOf;
+  }
+
+  add(change: KvChange): void {
+    if (this.#first === undefined) {
+      this.#first = change;
+      return;
+    }
+    this.#all ??= new Map([[this.#first.key, this.#first.type]]);
+    // A key that changes again becomes the last one.
+    this.#all.delete(change.key);
+    this.#all.set(change.key, change.type);
+  }
+
+  /** Removes all changes, and returns them in their order. The caller must use them before the next change. */
+  take(): Iterable<KvChange> {
+    const [first, all] = [this.#first, this.#all];
+    this.#first = undefined;
+    this.#all = undefined;
+    if (first === undefined) return NONE;
+    return all === undefined ? [first] : this.#withValues(all, first.index);
+  }
+
+  *#withValues(all: Map<string, KvChange["type"]>, index: LogIndex): Generator<KvChange> {
+    for (const [key, type] of all)
+      yield {
+        type,
+        key,
+        value: type === "put" ? this.#valueOf(key) : undefined,
+        index,
+      } as KvChange;
+  }
+}

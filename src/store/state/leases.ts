@@ -1,0 +1,243 @@
+/**
+ * Leases: a client renews its lease as long as it is alive. What belongs to a lease is released when the lease ends. Leases are
+ * replicated state. So a lease only ends when a command is applied: one that ends it, or any command whose time has reached the deadline.
+ */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { Sender } from "../protocol/commands.ts";
+import type {
+  AnswerOfLeases,
+  GrantLeaseCommand,
+  KvListedLease,
+  LeaseQuery,
+} from "../protocol/leases.ts";
+import type { Deadline, Deadlines } from "./deadlines.ts";
+import { timeAfter } from "./moment.ts";
+import type { Moment } from "./moment.ts";
+import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
+
+/** Maximum number of keys, locks and waiting requests that belong to one lease. */
+export const MAX_REFERENCES = 20_000;
+
+/** Maximum number of gaps between the request numbers that were used. */
+export const MAX_GAPS = 64;
+
+/** Maximum `epoch` of a lease, because a wall clock can be wrong. All later moments are valid dates, too. */
+const MAX_EPOCH = 2 ** 52;
+
+/** Something that belongs to a lease. */
+export interface Reference {
+  readonly kind: "key" | "lock" | "worker";
+  /** Identifies it among all things of its kind that belong to the same lease. */
+  readonly reference: string;
+}
+
+/** The holder of a lease, for operators. */
+export interface LeaseHolder extends Pick<GrantLeaseCommand, "host" | "process"> {
+  /** The moment in milliseconds since 1970 at which cluster time began, by the wall clock of the holder. It turns a cluster time into a date. */
+  readonly epoch: number;
+}
+
+interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
+  /** The first cluster time at which the lease has ended, unless it is renewed. */
+  readonly deadline: number;
+  /** The name of the application that was granted the lease. Missing if it was an operator or a member. */
+  readonly owner?: string;
+  /** The name of the operator that was granted the lease. */
+  readonly operator?: string;
+  /** Number of references. */
+  readonly references: number;
+  /** Request numbers that were used or will not be used any more. The first range begins with 0. */
+  readonly usedNumbers: NumberSet;
+}
+
+export class Leases {
+  readonly #leases: Table<Lease>;
+  readonly #references: Table<true>;
+  readonly #deadlines: Deadlines;
+
+  constructor(tables: Tables, deadlines: Deadlines) {
+    this.#leases = tables.table("leases", plainCodec());
+    this.#references = tables.table("lease-references", keyOnlyCodec);
+    this.#deadlines = deadlines;
+  }
+
+  /** Creates a lease. Its id is the log index of the command. */
+  grant(
+    { ttlMs, host, process, wallTime }: GrantLeaseCommand,
+    moment: Moment,
+    sender?: Sender,
+  ): void {
+    const deadline = timeAfter(moment, ttlMs);
+    const epoch = Math.min(MAX_EPOCH, Math.max(0, wallTime - moment.time));
+    const lease = { ttlMs, host, process, epoch, deadline, references: 0, usedNumbers: [0, 1] };
+    const name = sender && (sender.isOperator ? { operator: sender.name } : { owner: sender.name });
+    this.#leases.set(String(moment.index), { ...lease, ...name });
+    this.#deadlines.set(deadlineOf(moment.index, lease));
+  }
+
+  /**
+   * Postpones the end of a lease. Requests with a number below `lowestRequest` are refused from now on. Returns false if the lease
+   * has ended.
+   */
+  renew(id: LogIndex, lowestRequest: number, moment: Moment): boolean {
+    const lease = this.#leases.get(String(id));
+    if (lease === undefined) return false;
+    const usedNumbers = withNumbers(lease.usedNumbers, 0, lowestRequest);
+    const renewed = { ...lease, deadline: timeAfter(moment, lease.ttlMs), usedNumbers };
+    this.#deadlines.delete(deadlineOf(id, lease));
+    this.#deadlines.set(deadlineOf(id, renewed));
+    this.#leases.set(String(id), renewed);
+    return true;
+  }
+
+  /** Returns whether the lease exists, and was not granted to this sender. */
+  isForeign(id: LogIndex, { name, isOperator }: Sender): boolean {
+    const lease = this.#leases.get(String(id));
+    return lease !== undefined && (isOperator ? lease.operator : lease.owner) !== name;
+  }
+
+  /** Returns who holds the lease, or `undefined` if it has ended. */
+  get(id: LogIndex): LeaseHolder | undefined {
+    return this.#leases.get(String(id));
+  }
+
+  /**
+   * Uses the number of a request. Returns false if it was used before, or if the lease has ended. So an old copy of a command is
+   * recognized, however late it arrives.
+   *
+   * Numbers can arrive in any order. But if there are more than 64 gaps between them, the numbers in the lowest gap count as used.
+   */
+  useNumber(id: LogIndex, number: number): boolean {
+    const lease = this.#leases.get(String(id));
+    if (lease === undefined || hasNumber(lease.usedNumbers, number)) return false;
+    this.#leases.set(String(id), { ...lease, usedNumbers: withNumber(lease.usedNumbers, number) });
+    return true;
+  }
+
+  /**
+   * Uses the number of a request, and makes something new belong to the lease. Returns "used" if the number was used before. Otherwise
+   * returns the same as `attach`, but is much faster, because it does not search for the reference in the database.
+   */
+  attachNew(
+    id: LogIndex,
+    number: number,
+    { kind, reference }: Reference,
+  ): "ok" | "lost" | "used" | "full" {
+    const lease = this.#leases.get(String(id));
+    if (lease === undefined) return "lost";
+    if (hasNumber(lease.usedNumbers, number)) return "used";
+    const usedNumbers = withNumber(lease.usedNumbers, number);
+    const isFull = lease.references === MAX_REFERENCES;
+    const references = isFull ? lease.references : lease.references + 1;
+    this.#leases.set(String(id), { ...lease, references, usedNumbers });
+    if (isFull) return "full";
+    const key = `${id}/${kind}/${reference}`;
+    this.#references.noteMissing?.(key);
+    this.#references.set(key, true);
+    return "ok";
+  }
+
+  /**
+   * Makes something belong to a lease. Returns "lost" if the lease has ended, and "full" if 20,000 other things belong to it. Has no
+   * effect if it already belongs to the lease.
+   */
+  attach(id: LogIndex, kind: Reference["kind"], reference: string): "ok" | "lost" | "full" {
+    const lease = this.#leases.get(String(id));
+    if (lease === undefined) return "lost";
+    const key = `${id}/${kind}/${reference}`;
+    if (this.#references.get(key) !== undefined) return "ok";
+    if (lease.references === MAX_REFERENCES) return "full";
+    this.#references.set(key, true);
+    this.#leases.set(String(id), { ...lease, references: lease.references + 1 });
+    return "ok";
+  }
+
+  /** Has no effect if the reference does not belong to the lease, or if the lease has ended. */
+  detach(id: LogIndex, kind: Reference["kind"], reference: string): void {
+    const lease = this.#leases.get(String(id));
+    const key = `${id}/${kind}/${reference}`;
+    if (lease === undefined || this.#references.get(key) === undefined) return;
+    this.#references.delete(key);
+    this.#leases.set(String(id), { ...lease, references: lease.references - 1 });
+  }
+
+  /** Removes a lease. Yields everything that belonged to it, in order of kind and reference. The caller must release all of it now. */
+  async *end(id: LogIndex): AsyncGenerator<Reference> {
+    const lease = this.#leases.get(String(id));
+    if (lease === undefined) return;
+    this.#leases.delete(String(id));
+    this.#deadlines.delete(deadlineOf(id, lease));
+    for await (const [key] of this.#referencesOf(id)) {
+      this.#references.delete(key);
+      yield referenceFrom(key);
+    }
+  }
+
+  /** Returns a part of the list of leases. Counting takes time, so the part ends when its leases have 20,000 references or more. */
+  async list({ after, limit }: LeaseQuery): Promise<AnswerOfLeases> {
+    const leases: KvListedLease[] = [];
+    const start = after === undefined ? undefined : `${after}\0`;
+    let counted = 0;
+    for await (const [key, { host, process, ttlMs, references }] of this.#leases.range({ start })) {
+      const id = Number(key);
+      leases.push({ id, host, process, ttlMs, ...(await this.#countReferences(id)) });
+      counted += references;
+      if (leases.length === limit || counted >= MAX_REFERENCES) break;
+    }
+    return { type: "leases", leases };
+  }
+
+  async #countReferences(id: LogIndex): Promise<Record<`${Reference["kind"]}s`, number>> {
+    const counts = { keys: 0, locks: 0, workers: 0 };
+    for await (const [key] of this.#referencesOf(id)) counts[`${referenceFrom(key).kind}s`] += 1;
+    return counts;
+  }
+
+  #referencesOf(id: LogIndex): AsyncIterable<readonly [key: string, value: true]> {
+    // The character after "/" is "0".
+    return this.#references.range({ start: `${id}/`, end: `${id}0` });
+  }
+}
+
+function withNumber(used: NumberSet, number: number): NumberSet {
+  const numbers = withNumbers(used, number, number + 1);
+  return numbers.length <= 2 * (MAX_GAPS + 1) ? numbers : withoutLowestGap(numbers);
+}
+
+function deadlineOf(id: LogIndex, { deadline }: Lease): Deadline {
+  return { time: deadline, kind: "lease", id: String(id) };
+}
+
+function referenceFrom(key: string): Reference {
+  const kindAt = key.indexOf("/") + 1;
+  const kindEnd = key.indexOf("/", kindAt);
+  const kind = key.slice(kindAt, kindEnd) as Reference["kind"];
+  return { kind, reference: key.slice(kindEnd + 1) };
+}
+
+/** The first number of a range, the number after its last one, the first number of the next range, and so on. */
+export type NumberSet = readonly number[];
+
+export function hasNumber(set: NumberSet, number: number): boolean {
+  // The position of the first higher bound is the number of bounds before it. It is -1 after the last range.
+  return set.findIndex((bound) => bound > number) % 2 === 1;
+}
+
+/** Returns the set with the numbers from `start` to before `end`. */
+export function withNumbers(set: NumberSet, start: number, end: number): NumberSet {
+  // Usually, the last range becomes longer.
+  if (start === set.at(-1) && end > start) return [...set.slice(0, -1), end];
+  const before = set.filter((bound) => bound < start);
+  const after = set.filter((bound) => bound > end);
+  // An odd number of bounds means that a range continues, and the new range becomes a part of it.
+  if (before.length % 2 === 0) before.push(start);
+  if (after.length % 2 === 0) after.unshift(end);
+  return [...before, ...after];
+}
+
+/** Returns the set without its lowest gap. */
+export function withoutLowestGap(set: NumberSet): NumberSet {
+  return set.filter((_, at) => at !== 1 && at !== 2);
+}

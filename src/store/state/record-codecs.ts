@@ -1,0 +1,36 @@
+/** The codecs of the tables. Only members write records, and snapshots have checksums, so records are not checked. */
+
+import { decode, detached, encode } from "../../raft/codec/msgpack.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { ValueCodec } from "../../raft/interfaces/tables.ts";
+import { roughSizeOf } from "../../raft/protocol/responses.ts";
+import type { VersionedValue } from "../protocol/results.ts";
+import { lengthOf } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+
+/** Returns the codec of a table whose records are plain data, with the names of their fields. */
+export function plainCodec<Value>(): ValueCodec<Value> {
+  return { encode, decode: (bytes) => detached(decode(bytes) as Value), sizeOf: roughSizeOf };
+}
+
+/** Leaves out the names of the fields, because a store can have very many keys. */
+export const versionedValueCodec: ValueCodec<VersionedValue> = {
+  encode: ({ value, index }) => encode([value, index]),
+  decode(bytes) {
+    const [value, index] = detached(decode(bytes) as [StoredValue, LogIndex]);
+    return { value, index };
+  },
+  sizeOf: ({ value }) => lengthOf(value),
+};
+
+/** For records that have a key, but no value. */
+export const keyOnlyCodec: ValueCodec<true> = {
+  encode: () => new Uint8Array(0),
+  decode: () => true,
+};
+
+export const bytesCodec: ValueCodec<Uint8Array> = {
+  encode: (bytes) => bytes,
+  decode: (bytes) => bytes,
+  sizeOf: ({ length }) => length,
+};

@@ -1,0 +1,157 @@
+/** Executes transactions. */
+
+import { detached } from "../../raft/codec/msgpack.ts";
+import { format } from "../../raft/util/check-options.ts";
+import type { Steps } from "../../raft/util/promises.ts";
+import type { KvCommand } from "../protocol/commands.ts";
+import {
+  fullQueueText,
+  isJobOperation,
+  MAX_COPIES,
+  TOO_MANY_COPIES,
+} from "../protocol/job-operations.ts";
+import type { Condition } from "../protocol/keys.ts";
+import { AGAIN, isCurrent } from "../protocol/machine-calls.ts";
+import type { CallResult } from "../protocol/machine-calls.ts";
+import { meets } from "../protocol/new-value.ts";
+import { hasSucceeded, TOO_LARGE } from "../protocol/results.ts";
+import type { KvConflict, TransactionResult, OperationResult } from "../protocol/results.ts";
+import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
+import { lengthOf } from "../protocol/values.ts";
+import type { Jobs } from "./jobs/jobs.ts";
+import type { Keys } from "./keys.ts";
+import type { Moment } from "./moment.ts";
+import type { UndoableTables } from "./undoable-tables.ts";
+
+/**
+ * Maximum total length of the values in the results of the operations, in bytes or characters. A transaction that would exceed it is
+ * aborted.
+ */
+const MAX_ANSWER_BYTES: number = 4 * 1024 * 1024;
+
+/** The state that a transaction reads and changes. */
+export interface TransactionState {
+  readonly keys: Keys;
+  readonly jobs: Jobs;
+  readonly tables: UndoableTables;
+}
+
+/** The results of the operations that were executed, and that of the one that has failed, if any. */
+interface Executed {
+  readonly results: readonly OperationResult[];
+  readonly cause: OperationResult | undefined;
+}
+
+export function* executeTransaction(
+  command: TransactionCommand,
+  moment: Moment,
+  state: TransactionState,
+): Steps<TransactionResult> {
+  const conflict = yield* conflictIn(command.when, state);
+  const branch = conflict === undefined ? "then" : "else";
+  const { results, cause } = yield* executeAll(command[branch], moment, state);
+  if (cause !== undefined) return { status: "aborted", branch, failedAt: results.length, cause };
+  return conflict === undefined
+    ? { status: "committed", results }
+    : { status: "conflict", ...conflict, results };
+}
+
+/** Executes the effects of a command of a machine. Its result or its error counts only if its reads are current, too. */
+export function* executeEffects(
+  { reads, operations, outcome }: KvCommand<"effects">,
+  moment: Moment,
+  state: TransactionState,
+): Steps<CallResult> {
+  for (const read of reads) {
+    if (!isCurrent(read, state.keys.get(read.key)?.value)) return AGAIN;
+    yield state.tables.makeRoom();
+  }
+  const { results, cause } = yield* executeAll(operations, moment, state);
+  const refused = cause && operations[results.length];
+  if (cause === undefined || refused === undefined)
+    return { status: "ended", outcome: detached(outcome) };
+  const reason = refusalOf(refused, cause).replace("tx.", "");
+  return { status: "aborted", isFull: cause.status === "full", reason };
+}
+
+/** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
+export function* executeForJob(
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+  state: TransactionState,
+): Steps<string | undefined> {
+  const { results, cause } = yield* executeAll(operations, moment, state);
+  const operation = cause && operations[results.length];
+  return cause && operation && refusalOf(operation, cause);
+}
+
+/** The text is replicated, because it is the reason of a failed job. So a change of it needs a new format version. */
+export function refusalOf(operation: TransactionOperation, cause: OperationResult): string {
+  const { type } = operation;
+  const target = { publish: "topic", enqueue: "queue" }[type as string] ?? "key";
+  const name: unknown = Reflect.get(operation, target);
+  const isFull = cause.status === "full" && isJobOperation(operation);
+  const other = type === "publish" ? TOO_MANY_COPIES : PROBLEMS[cause.status];
+  const problem = isFull ? fullQueueText(operation, cause) : other;
+  return `tx.${type}(${format(name)}) was refused: ${problem ?? cause.status}`;
+}
+
+const PROBLEMS: Readonly<Record<string, string>> = {
+  "wrong-type": "the value of the key has another type",
+  "too-large": "the value would be too large",
+  lost: "the lease has ended",
+  overloaded: "too much belongs to the lease",
+};
+
+/** Executes operations in order. If one fails, undoes all of them. */
+function* executeAll(
+  operations: readonly TransactionOperation[],
+  moment: Moment,
+  { keys, jobs, tables }: TransactionState,
+): Steps<Executed> {
+  const results: OperationResult[] = [];
+  let cause: OperationResult | undefined;
+  let answerBytes = 0;
+  const copies = { jobs: 0, length: 0 };
+  const execute = function* (): Steps<boolean> {
+    for (const operation of operations) {
+      if (operation.type === "publish") {
+        // The size of a command does not limit its work, because each message is copied to up to 100 queues.
+        const queues = jobs.topics.get(operation.topic)?.length ?? 0;
+        copies.jobs += queues;
+        copies.length += queues * operation.data.length;
+        if (copies.jobs > MAX_COPIES.jobs || copies.length > MAX_COPIES.length) {
+          cause = TOO_LARGE;
+          return false;
+        }
+      }
+      const result = isJobOperation(operation)
+        ? jobs.operate(operation, moment)
+        : keys.operate(operation, moment);
+      answerBytes += result.previous === undefined ? 0 : lengthOf(result.previous.value);
+      if (!hasSucceeded(result)) cause = result;
+      else if (answerBytes > MAX_ANSWER_BYTES) cause = TOO_LARGE;
+      if (cause !== undefined) return false;
+      results.push(result);
+      yield tables.makeRoom();
+    }
+    return true;
+  };
+  // A single operation changes nothing if it fails.
+  if (operations.length <= 1) yield* execute();
+  else yield* tables.attempt(execute());
+  return { results, cause };
+}
+
+/** Returns the first condition that does not hold. */
+function* conflictIn(
+  when: readonly Condition[],
+  { keys, tables }: TransactionState,
+): Steps<Pick<KvConflict, "failedAt" | "current"> | undefined> {
+  for (const [failedAt, { key, expected }] of when.entries()) {
+    const current = keys.get(key);
+    if (!meets(expected, current)) return { failedAt, current };
+    yield tables.makeRoom();
+  }
+  return undefined;
+}

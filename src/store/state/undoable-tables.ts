@@ -1,0 +1,317 @@
+/**
+ * Tables whose latest changes can be undone, and that keep the memory of a command within bounds. A transaction changes the records directly, in
+ * any number of tables. If one of its operations fails, all of its changes are undone.
+ *
+ * A command can touch any number of records, for example if they expire. So each loop over records calls `makeRoom`. Members can differ in when
+ * it pauses, so no result may depend on that.
+ */
+
+import type { KeyRange, Table, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
+import { splitPath } from "../../raft/tables/records.ts";
+import type { Steps } from "../../raft/util/promises.ts";
+import { Agenda } from "./agenda.ts";
+import { bytesCodec, keyOnlyCodec } from "./record-codecs.ts";
+
+/** A command pauses after it has read or changed so many bytes. */
+const BYTES_PER_TURN = 4 * 2 ** 20;
+
+/** Maximum number of drafts, because their size is only counted when they are saved. */
+const MAX_DRAFTS = 256;
+
+export class UndoableTables implements Tables {
+  readonly #tables: Tables;
+  readonly #pause: () => Promise<void>;
+  readonly #log: UndoLog;
+  readonly #drafts: Pick<Drafts<object>, "save" | "discard">[] = [];
+  /** Number of drafts of all tables. */
+  readonly #open = { count: 0 };
+  readonly #afterUndo: (() => void)[] = [];
+  /** The value of `usedBytes` when the event loop has last handled other events. */
+  #usedAtTurn = 0;
+
+  /** `pause` lets the event loop handle other events. */
+  constructor(tables: Tables, pause: () => Promise<void>) {
+    this.#tables = tables;
+    this.#pause = pause;
+    this.#log = new UndoLog(tables);
+  }
+
+  /** Total size in bytes of all records that were read from the disk or changed so far. It is 0 for tables in memory. */
+  get usedBytes(): number {
+    return this.#tables.memory?.usedBytes ?? 0;
+  }
+
+  get durable(): Tables["durable"] {
+    return this.#tables.durable;
+  }
+
+  table<Value>(name: string, codec: ValueCodec<Value>): Table<Value> {
+    return new UndoableTable(this.#log.add(name, codec), this.#log);
+  }
+
+  /** Returns a table whose records are changed in place until `save` is called. `copy` returns a copy of a record that can be changed. */
+  drafts<Value extends object>(
+    name: string,
+    codec: ValueCodec<Value>,
+    copy: (value: Value) => Value = (value) => ({ ...value }),
+  ): Drafts<Value> {
+    const drafts = new Drafts(this.table(name, codec), copy, this.#open);
+    this.#drafts.push(drafts);
+    return drafts;
+  }
+
+  /** Returns a set for names that a command must look at before it ends. `table` is the name of a table for those that do not fit into memory. */
+  agenda(table: string): Agenda {
+    return new Agenda(this.#tables.table(table, keyOnlyCodec));
+  }
+
+  /** Must be called at the start of each batch. */
+  begin(): void {
+    this.#usedAtTurn = this.usedBytes;
+  }
+
+  /** Writes all drafts to their tables. Must be called at the end of each batch. */
+  save(): void {
+    if (this.#open.count > 0) for (const drafts of this.#drafts) drafts.save();
+    this.#open.count = 0;
+  }
+
+  /** Frees memory if necessary, and then returns a promise for which the caller must wait. The caller must hold no draft, because they may be saved. */
+  makeRoom(): Promise<void> | undefined {
+    if (this.#open.count > MAX_DRAFTS) this.save();
+    const { memory } = this.#tables;
+    if (memory === undefined) return undefined;
+    if (!memory.isFull && memory.usedBytes - this.#usedAtTurn < BYTES_PER_TURN) return undefined;
+    this.save();
+    this.#log.moveToTable();
+    this.begin();
+    return memory.isFull ? memory.spill() : this.#pause();
+  }
+
+  /** Calls a function after each attempt that was undone. It must correct what its owner knows about the tables. */
+  onUndo(reload: () => void): void {
+    this.#afterUndo.push(reload);
+  }
+
+  snapshot(): AsyncIterable<Uint8Array> {
+    return this.#tables.snapshot();
+  }
+
+  records(): ReturnType<Tables["records"]> {
+    return this.#tables.records();
+  }
+
+  restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.#tables.restore(chunks);
+  }
+
+  /** Runs steps that change the tables. If they return false, undoes their changes. The caller must hold no draft. */
+  *attempt(change: Steps<boolean>): Steps {
+    this.save();
+    this.#log.begin();
+    const isDone = yield* change;
+    if (!isDone) for (const drafts of this.#drafts) drafts.discard();
+    yield this.#log.end(isDone, () => this.makeRoom());
+    if (!isDone) for (const reload of this.#afterUndo) reload();
+  }
+}
+
+/** A table, with all that is needed to restore one of its records from bytes. */
+interface NamedTable<Value = unknown> {
+  readonly name: string;
+  readonly codec: ValueCodec<Value>;
+  readonly table: Table<Value>;
+}
+
+/** The values that records had before the attempt that is running. */
+class UndoLog {
+  readonly #tables: Tables;
+  readonly #byName = new Map<string, NamedTable>();
+  /** The former values for each table. `undefined` if there is no attempt. */
+  #former: Map<NamedTable, Map<string, unknown>> | undefined;
+  /** Takes the former values of a large attempt, by table and key: the byte 1 and the record, or nothing. It is empty between two commands. */
+  readonly #moved: Table<Uint8Array>;
+  #hasMoved = false;
+
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.#moved = tables.table("undo", bytesCodec);
+  }
+
+  add<Value>(name: string, codec: ValueCodec<Value>): NamedTable<Value> {
+    const added = { name, codec, table: this.#tables.table(name, codec) };
+    this.#byName.set(name, added);
+    return added;
+  }
+
+  begin(): void {
+    this.#former = new Map();
+  }
+
+  /** Notes a record that is about to be changed. Keeps only its first value, because a thousand large ones would fill the memory. */
+  note(named: NamedTable, key: string): void {
+    if (this.#former === undefined) return;
+    const values = this.#former.get(named) ?? new Map<string, unknown>();
+    if (values.has(key)) return;
+    this.#former.set(named, values.set(key, named.table.get(key)));
+  }
+
+  /** Moves the former values to a table, which can take them to the disk. */
+  moveToTable(): void {
+    for (const [{ name, codec }, values] of this.#former ?? []) {
+      for (const [key, value] of values) {
+        if (this.#moved.get(`${name}/${key}`) !== undefined) continue;
+        const parts = value === undefined ? [] : [Uint8Array.of(1), codec.encode(value)];
+        this.#moved.set(`${name}/${key}`, Buffer.concat(parts));
+        this.#hasMoved = true;
+      }
+    }
+    this.#former?.clear();
+  }
+
+  /** Ends the attempt. Unless it is done, restores the former values. */
+  end(isDone: boolean, makeRoom: () => Promise<void> | undefined): Promise<void> | undefined {
+    for (const [{ table }, values] of isDone ? [] : (this.#former ?? []))
+      for (const [key, value] of values) restore(table, key, value);
+    this.#former = undefined;
+    return this.#hasMoved ? this.#emptyTable(isDone, makeRoom) : undefined;
+  }
+
+  async #emptyTable(isDone: boolean, makeRoom: () => Promise<void> | undefined): Promise<void> {
+    this.#hasMoved = false;
+    for await (const [path, bytes] of this.#moved.range()) {
+      const [name, key] = splitPath(path);
+      const { table, codec } = this.#byName.get(name) as NamedTable;
+      if (!isDone)
+        restore(table, key, bytes.length === 0 ? undefined : codec.decode(bytes.subarray(1)));
+      this.#moved.delete(path);
+      await makeRoom();
+    }
+  }
+}
+
+function restore(table: Table<unknown>, key: string, value: unknown): void {
+  if (value === undefined) table.delete(key);
+  else table.set(key, value);
+}
+
+class UndoableTable<Value> implements Table<Value> {
+  readonly #named: NamedTable<Value>;
+  readonly #table: Table<Value>;
+  readonly #log: UndoLog;
+
+  constructor(named: NamedTable<Value>, log: UndoLog) {
+    this.#named = named;
+    this.#table = named.table;
+    this.#log = log;
+  }
+
+  get(key: string): Value | undefined {
+    return this.#table.get(key);
+  }
+
+  set(key: string, value: Value): void {
+    this.#log.note(this.#named, key);
+    this.#table.set(key, value);
+  }
+
+  delete(key: string): void {
+    this.#log.note(this.#named, key);
+    this.#table.delete(key);
+  }
+
+  noteMissing(key: string): void {
+    this.#table.noteMissing?.(key);
+  }
+
+  range(range?: KeyRange): AsyncIterableIterator<readonly [string, Value]> {
+    return this.#table.range(range);
+  }
+}
+
+/**
+ * The records of a table that change several times within a few commands. They are changed in place, and written to the table once.
+ * So all functions that change a record see the changes of the others.
+ */
+export class Drafts<Value extends object> {
+  readonly #table: Table<Value>;
+  readonly #copy: (value: Value) => Value;
+  /** The records that have changed since they were last saved. `undefined` if a record was deleted. */
+  readonly #drafts = new Map<string, Value | undefined>();
+  readonly #open: { count: number };
+
+  /** `open` counts the drafts of all tables. */
+  constructor(table: Table<Value>, copy: (value: Value) => Value, open: { count: number }) {
+    this.#open = open;
+    this.#table = table;
+    this.#copy = copy;
+  }
+
+  /** Returns a record that the caller must not change. */
+  get(key: string): Readonly<Value> | undefined {
+    const draft = this.#drafts.get(key);
+    return draft !== undefined || this.#drafts.has(key) ? draft : this.#table.get(key);
+  }
+
+  /** Returns a record that the caller can change until the records are saved. */
+  open(key: string): Value | undefined {
+    const draft = this.#drafts.get(key);
+    if (draft !== undefined || this.#drafts.has(key)) return draft;
+    const saved = this.#table.get(key);
+    if (saved === undefined) return undefined;
+    const opened = this.#copy(saved);
+    this.#set(key, opened);
+    return opened;
+  }
+
+  /** Like `open`, for a record that another one refers to. Throws if it does not exist. */
+  linked(key: string): Value {
+    return existing(key, this.open(key));
+  }
+
+  /** Like `linked`, but the caller must not change the record. */
+  read(key: string): Readonly<Value> {
+    return existing(key, this.get(key));
+  }
+
+  /** Adds a record that does not exist. The caller can change it until the records are saved. */
+  add(key: string, value: Value): void {
+    // If the record was deleted since they were last saved, the table still has it.
+    if (!this.#drafts.has(key)) this.#table.noteMissing?.(key);
+    this.#set(key, value);
+  }
+
+  delete(key: string): void {
+    this.#set(key, undefined);
+  }
+
+  #set(key: string, draft: Value | undefined): void {
+    this.#drafts.set(key, draft);
+    this.#open.count += 1;
+  }
+
+  /** Iterates over the records as they were last saved. */
+  range(range: KeyRange): AsyncIterableIterator<readonly [key: string, value: Readonly<Value>]> {
+    return this.#table.range(range);
+  }
+
+  /** Writes all changes to the table. */
+  save(): void {
+    if (this.#drafts.size === 0) return;
+    for (const [key, value] of this.#drafts) {
+      if (value === undefined) this.#table.delete(key);
+      else this.#table.set(key, value);
+    }
+    this.#drafts.clear();
+  }
+
+  /** Forgets all changes since the records were last saved. */
+  discard(): void {
+    this.#drafts.clear();
+  }
+}
+
+function existing<Value>(key: string, record: Value | undefined): Value {
+  if (record === undefined) throw new RangeError(`there is no record ${JSON.stringify(key)}`);
+  return record;
+}

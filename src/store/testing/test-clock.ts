@@ -1,0 +1,149 @@
+/** The clocks of a test cluster. Each member and each client has one, and its time passes only when the cluster says so. */
+
+import * as timers from "node:timers";
+import { scheduler } from "node:timers/promises";
+import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
+
+// A test can replace the global functions, and also those of the module, by fake timers.
+const { setTimeout, clearTimeout } = timers;
+
+/** A timer of up to this number of milliseconds is a pause between two attempts, or collects a batch. A call can wait for it. */
+const MAX_PAUSE_MS = 20;
+
+/** Runs the deferred callbacks of all clocks, and ends their pauses when there is nothing else to do. */
+export class TestLoop {
+  readonly clocks: Set<TestClock> = new Set();
+  /** The time of all wall clocks in milliseconds since 1970. */
+  wallTime = 0;
+  /** Must be false while there is no leader. Otherwise a call would use up its time for attempts that cannot succeed. */
+  endsPauses = false;
+  /** Called when there is nothing else to do. It can defer callbacks. */
+  onIdle: () => void = () => undefined;
+  #deferred: (() => void)[] = [];
+  #running: Promise<void> | undefined;
+
+  defer(callback: () => void): void {
+    this.#deferred.push(callback);
+    void this.run();
+  }
+
+  /** Resolves when nothing is left to do until time passes or a client makes a call. */
+  run(): Promise<void> {
+    this.#running ??= this.#run();
+    return this.#running;
+  }
+
+  async #run(): Promise<void> {
+    try {
+      do {
+        // Like `setImmediate`, but fake timers leave it alone.
+        await scheduler.yield();
+        if (this.#deferred.length === 0) this.onIdle();
+        if (this.#deferred.length === 0 && !this.#endPause()) return;
+        for (const callback of this.#deferred.splice(0)) callback();
+      } while (this.clocks.size > 0);
+    } finally {
+      this.#running = undefined;
+    }
+  }
+
+  #endPause(): boolean {
+    return this.endsPauses && [...this.clocks].some((clock) => clock.endPause());
+  }
+}
+
+interface Pending {
+  readonly at: number;
+  readonly delayMs: number;
+  readonly callback: () => void;
+}
+
+export class TestClock implements Clock {
+  readonly #loop: TestLoop;
+  #maxPauseMs: number;
+  readonly #timers = new Set<Pending>();
+  #now = 0;
+
+  /** With `hasPauses`, short timers fire by themselves. This moves no other clock, so nothing expires because of it. */
+  constructor(loop: TestLoop, hasPauses: boolean) {
+    this.#loop = loop;
+    this.#maxPauseMs = hasPauses ? MAX_PAUSE_MS : -Infinity;
+    loop.clocks.add(this);
+  }
+
+  now(): number {
+    return this.#now;
+  }
+
+  wallTime(): number {
+    return this.#loop.wallTime;
+  }
+
+  setTimer(delayMs: number, callback: () => void): Timer {
+    // With fractions, a rounding error could leave a rest that never passes.
+    const timer = { at: this.#now + Math.max(0, Math.ceil(delayMs)), delayMs, callback };
+    this.#timers.add(timer);
+    if (delayMs <= this.#maxPauseMs) void this.#loop.run();
+    return { cancel: () => void this.#timers.delete(timer) };
+  }
+
+  defer(callback: () => void): void {
+    if (this.#loop.clocks.has(this)) this.#loop.defer(callback);
+  }
+
+  soon(callback: () => void): void {
+    void Promise.resolve().then(callback);
+  }
+
+  /** Time in milliseconds until the next timer is due, or `Infinity`. */
+  get idleMs(): number {
+    return (this.#first()?.at ?? Infinity) - this.#now;
+  }
+
+  /** Jumps ahead, and then fires the timers that are due. So a timer that repeats fires only once, as in a process that was paused. */
+  pass(ms: number): void {
+    this.#jumpTo(this.#now + ms);
+  }
+
+  /** Returns false if there is no pause. */
+  endPause(): boolean {
+    const pause = [...this.#timers].find(({ delayMs }) => delayMs <= this.#maxPauseMs);
+    if (pause !== undefined) this.#jumpTo(pause.at);
+    return pause !== undefined;
+  }
+
+  /** Treats all timers as pauses from now on. */
+  hurry(): void {
+    this.#maxPauseMs = Infinity;
+  }
+
+  /** Runs no further callbacks, as if the process had died. */
+  stop(): void {
+    this.#loop.clocks.delete(this);
+  }
+
+  #jumpTo(now: number): void {
+    this.#now = now;
+    for (let timer = this.#first(); timer !== undefined && timer.at <= now; timer = this.#first()) {
+      this.#timers.delete(timer);
+      timer.callback();
+    }
+  }
+
+  #first(): Pending | undefined {
+    let first: Pending | undefined;
+    for (const timer of this.#timers) if (timer.at < (first?.at ?? Infinity)) first = timer;
+    return first;
+  }
+}
+
+/** Resolves with false if the promise has not resolved within this number of real milliseconds. */
+export function resolvesWithin(promise: Promise<void>, ms: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, ms, false);
+    void promise.then(() => {
+      clearTimeout(timer);
+      resolve(true);
+    });
+  });
+}

@@ -1,0 +1,323 @@
+/** `testCluster`: the store in memory and with a time of its own, for the tests of a service. */
+
+import { isDate } from "node:util/types";
+import { Calls } from "../../raft/client/calls.ts";
+import { draw, seedFrom } from "../../raft/core/state.ts";
+import { rejection } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import { storeCalls } from "../client/calls.ts";
+import type { StoreCalls } from "../client/calls.ts";
+import { KvClient } from "../client/client.ts";
+import { ClientLeases } from "../client/leases.ts";
+import type { GrantLeaseOptions, KvLease } from "../client/leases.ts";
+import { STORE_NAME } from "../protocol/commands.ts";
+import type { KvCommand } from "../protocol/commands.ts";
+import { leaseTtlRule } from "../protocol/leases.ts";
+import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
+import type { Machine } from "../protocol/machines.ts";
+import { runWithTimeLimit } from "../member/machines/time-limit.ts";
+import type { KvStoreOptions } from "../member/kv-store.ts";
+import {
+  anything,
+  checkOptions,
+  integer,
+  must,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { withTimeAndRandom } from "./replaced-globals.ts";
+import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
+import { MEMBERS, TestMembers } from "./test-members.ts";
+
+/** Options for `testCluster`. */
+export interface TestClusterOptions extends Pick<KvStoreOptions, "commandTimeoutMs"> {
+  /**
+   * The machines that the members run. While a command runs, `Date` shows the time of the cluster, and `Math.random` returns the same numbers in
+   * each run of the test.
+   */
+  readonly machines?: readonly Machine[] | undefined;
+  /** The date at which the cluster starts, for tests of schedules. Default: the current one. */
+  readonly now?: Date | undefined;
+  /**
+   * Maximum real time in milliseconds for which `advance` waits for running handlers, from 0 to 3,600,000. After that they count as hanging,
+   * and time passes while they run. Default 1000.
+   */
+  readonly handlerWaitMs?: number | undefined;
+}
+
+/** A client of a test cluster, with the controls of that cluster. `close` ends the cluster and all of its clients. */
+export interface TestCluster extends KvClient {
+  /** Returns the time of the cluster in milliseconds since 1970. */
+  now(): number;
+  /**
+   * Lets a whole number of milliseconds pass, up to ten years, and skips those in which nothing happens. Jobs, schedules, TTLs and time limits
+   * that are due take effect in order. Time stands still while a handler runs, and the promise resolves when the handlers have ended. So
+   * `advance(0)` waits for the jobs that are due already. Clients keep their leases and sessions.
+   */
+  advance(ms: number): Promise<void>;
+  /**
+   * Crashes the leader. Resolves when another member leads and the crashed one has started again from its log. This takes about 20 ms of the
+   * cluster's time. Calls that are in flight continue with the new leader.
+   */
+  killLeader(): Promise<void>;
+  /** Returns another client, which acts as another instance of your service. */
+  connect(): TestInstance;
+}
+
+/** Another instance of a service in a test cluster. */
+export interface TestInstance extends KvClient {
+  /**
+   * Ends this client like a process that dies: it releases nothing, and the attempts of its jobs fail. Its signals abort, and its calls reject
+   * with `RAFT_STOPPED`. Resolves when the cluster has ended its leases, which takes no time here.
+   */
+  crash(): Promise<void>;
+}
+
+const HOUR_MS = 3_600_000;
+const DAY_MS: number = 24 * HOUR_MS;
+
+/** The TTL of all leases, which is the maximum. */
+const LEASE_TTL_MS: number = DAY_MS;
+
+const rules: Rules<keyof TestClusterOptions> = {
+  // The store checks these two.
+  machines: anything,
+  commandTimeoutMs: anything,
+  now: must("a Date after 1970", (value) => isDate(value) && value.getTime() >= 0),
+  handlerWaitMs: integer(0, HOUR_MS),
+};
+
+/**
+ * Starts three members in memory, and resolves with a client. They use no ports, files or timers.
+ *
+ * ```ts
+ * await using db = await testCluster({ machines: [seats] });
+ * await db.use(seats).reserve("A1", "ann");
+ * await db.killLeader();
+ * await db.advance(600_000);
+ * ```
+ *
+ * Calls take no time: it passes only in `advance` and `killLeader`. Rejects with `RAFT_INVALID_OPTION`.
+ */
+export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  checkOptions(options, rules);
+  const world = new World(options);
+  await world.members.start();
+  world.loop.wallTime = options.now?.getTime() ?? systemClock.wallTime();
+  return new Controls(world);
+}
+
+/** The members and the clients of a test cluster. */
+class World {
+  readonly loop = new TestLoop();
+  readonly members: TestMembers;
+  readonly clients = new Set<Instance>();
+  readonly random = seededRandom(1);
+  /** Number of commands of all clients, without renewals. */
+  writes = 0;
+  /** The attempts of jobs that the clients have received and not ended. */
+  readonly #attempts = new Set<string>();
+  readonly #handlerWaitMs: number;
+  #onAttemptsEnded: (() => void) | undefined;
+  #lastControl: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
+
+  constructor({ machines, commandTimeoutMs, handlerWaitMs = 1000 }: TestClusterOptions) {
+    const now = (): number => this.loop.wallTime;
+    const random = seededRandom(2);
+    this.members = new TestMembers(this.loop, this.random, {
+      machines,
+      commandTimeoutMs,
+      // In this order, because an interruption skips the `finally` blocks inside of it.
+      runCommands: (run, timeoutMs) =>
+        withTimeAndRandom(now, random, () => runWithTimeLimit(run, timeoutMs)),
+    });
+    this.#handlerWaitMs = handlerWaitMs;
+  }
+
+  /** Runs one control after the other. */
+  control(run: () => Promise<void>): Promise<void> {
+    const done = this.#lastControl.then(() => {
+      this.throwIfClosed();
+      return run();
+    });
+    this.#lastControl = done.catch(() => undefined);
+    return done;
+  }
+
+  throwIfClosed(): void {
+    if (this.#isClosed) throw rejection("RAFT_STOPPED", "the test cluster is closed");
+  }
+
+  async advance(ms: number): Promise<void> {
+    const { loop, members } = this;
+    const end = loop.wallTime + ms;
+    await this.#settle();
+    for (let quietSteps = 0; loop.wallTime < end && !this.#isClosed;) {
+      const { writes } = this;
+      const { cluster, wall } = await members.idleMs();
+      // A timer of a client that repeats without an effect, such as that of a registration, fires less and less often.
+      const timer = Math.max(
+        Math.min(2 ** quietSteps, LEASE_TTL_MS / 4),
+        Math.min(...[...this.clients].map(({ clock }) => clock.idleMs)),
+      );
+      // After a write, the leader must first compute when a new schedule is due.
+      members.pass(quietSteps === 0 ? 1 : Math.min(end - loop.wallTime, cluster, wall, timer));
+      await this.#settle();
+      quietSteps = this.writes === writes ? quietSteps + 1 : 0;
+    }
+    // The store adds a millisecond to each delay and TTL, because it rounds its time down.
+    if (ms === 0 || this.#isClosed || (await members.idleMs()).cluster > 1) return;
+    members.pass(1);
+    loop.wallTime -= 1;
+    await this.#settle();
+  }
+
+  onAttempt(attempt: string): void {
+    this.#attempts.add(attempt);
+  }
+
+  /** Forgets the attempts whose names begin with `prefix`. */
+  onEnded(prefix: string): void {
+    for (const attempt of this.#attempts)
+      if (attempt.startsWith(prefix)) this.#attempts.delete(attempt);
+    if (this.#attempts.size === 0) this.#onAttemptsEnded?.();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.clients].map((client) => client.disconnect()));
+    await this.#lastControl;
+    // The members have nothing outside of the memory.
+    this.loop.clocks.clear();
+  }
+
+  /** Resolves when the members are idle, and all handlers have ended or hang. */
+  async #settle(): Promise<void> {
+    for (await this.loop.run(); this.#attempts.size > 0; await this.loop.run()) {
+      const ended = new Promise<void>((resolve) => (this.#onAttemptsEnded = resolve));
+      if (!(await resolvesWithin(ended, this.#handlerWaitMs))) this.#attempts.clear();
+    }
+  }
+}
+
+/**
+ * A client whose leases have the maximum TTL. Otherwise `advance` would have to stop every few seconds for a renewal. This changes nothing else,
+ * because a lease that is in use ends only if its client dies.
+ */
+class Instance extends KvClient implements TestInstance {
+  readonly clock: TestClock;
+  readonly #world: World;
+  readonly #calls: Calls;
+  readonly #leases: ReadonlySet<number>;
+
+  constructor(world: World) {
+    const clock = new TestClock(world.loop, true);
+    const options = {
+      endpoints: MEMBERS.map(({ address }) => address),
+      link: world.members.network.clientLink("client"),
+      clock,
+      random: world.random,
+      // No member hangs: the connections of one that crashes break at once.
+      attemptTimeoutMs: DAY_MS,
+      retryBaseMs: 1,
+      retryMaxMs: 1,
+    };
+    const calls = new Calls(options, {}, STORE_NAME);
+    const leases = new Set<number>();
+    const settings = { ...calls.settings, leaseTtlMs: LEASE_TTL_MS, logger: console };
+    super(calls, new ClientLeases(observed(storeCalls(calls), world, leases), settings));
+    this.clock = clock;
+    this.#world = world;
+    this.#calls = calls;
+    this.#leases = leases;
+    world.clients.add(this);
+  }
+
+  override async grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
+    const isValid =
+      options.ttlMs === undefined || leaseTtlRule("ttlMs", options.ttlMs).length === 0;
+    return super.grantLease(isValid ? { ...options, ttlMs: LEASE_TTL_MS } : options);
+  }
+
+  async crash(): Promise<void> {
+    await Promise.all([this.#calls.close(), this.disconnect()]);
+    this.#world.throwIfClosed();
+    const operator = new Instance(this.#world);
+    for (const lease of this.#leases) await operator.revokeLease(lease);
+    await operator.disconnect();
+  }
+
+  override close(): Promise<void> {
+    return this.disconnect();
+  }
+
+  async disconnect(): Promise<void> {
+    await super.close();
+    this.#world.clients.delete(this);
+    for (const lease of this.#leases) this.#world.onEnded(`${lease}/`);
+    // A worker waits a while for handlers that ignore their signal.
+    this.clock.hurry();
+    await this.#world.loop.run();
+  }
+}
+
+class Controls extends Instance implements TestCluster {
+  readonly #world: World;
+
+  constructor(world: World) {
+    super(world);
+    this.#world = world;
+  }
+
+  now(): number {
+    return this.#world.loop.wallTime;
+  }
+
+  async advance(ms: number): Promise<void> {
+    throwIfInvalid(integer(0, 3653 * DAY_MS)("the time to advance", ms));
+    await this.#world.control(() => this.#world.advance(ms));
+  }
+
+  killLeader(): Promise<void> {
+    return this.#world.control(() => this.#world.members.killLeader());
+  }
+
+  connect(): TestInstance {
+    this.#world.throwIfClosed();
+    return new Instance(this.#world);
+  }
+
+  override close(): Promise<void> {
+    return this.#world.close();
+  }
+}
+
+/** Tells the world which jobs a client runs, and adds the ids of the client's leases to `leases`. */
+function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCalls {
+  const own: Pick<StoreCalls, "call" | "wait"> = {
+    async call(command, options, commandRules, timeline) {
+      const sent: KvCommand = command;
+      if (sent.type === "finish")
+        for (const { claim } of sent.ends) world.onEnded(`${sent.lease}/${sent.request}/${claim}/`);
+      const applied = await calls.call(command, options, commandRules, timeline);
+      if (sent.type !== "renew-lease") world.writes += 1;
+      if (sent.type === "grant-lease") leases.add(applied.index);
+      return applied;
+    },
+    async wait(query, options, timeline) {
+      const answered = await calls.wait(query, options, timeline);
+      const [asked, answer]: [MachineQuery, MachineAnswer] = [query, answered.answer];
+      if (asked.type === "worker" && answer.type === "worker")
+        for (const { claim } of answer.jobs ?? [])
+          world.onAttempt(`${asked.lease}/${asked.request}/${claim}/`);
+      return answered;
+    },
+  };
+  return Object.setPrototypeOf(own, calls) as StoreCalls;
+}
+
+function seededRandom(seed: number): () => number {
+  const state = { random: seedFrom(seed) };
+  return () => draw(state);
+}

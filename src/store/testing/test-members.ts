@@ -1,0 +1,187 @@
+/** The three members of a test cluster. */
+
+import { RaftError } from "../../raft/errors.ts";
+import type { Table, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
+import { Deadlines } from "../state/deadlines.ts";
+import type { ScheduleStatus } from "../protocol/schedules.ts";
+import { kvStore } from "../member/kv-store.ts";
+import type { KvStoreOptions } from "../member/kv-store.ts";
+import { RaftNode } from "../../raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
+import { memoryTables } from "../../raft/tables/memory.ts";
+import { MemoryNetwork } from "../../raft/transport/memory.ts";
+import { TestClock } from "./test-clock.ts";
+import type { TestLoop } from "./test-clock.ts";
+
+export const MEMBERS: readonly { readonly id: string; readonly address: string }[] = [1, 2, 3].map(
+  (number) => ({ id: `n${number}`, address: `n${number}:7000` }),
+);
+
+/** An election takes 10 to 20 ms, so it hardly moves the time of a test. */
+const TIMING = {
+  heartbeatIntervalMs: 1,
+  electionTimeoutMs: 10,
+  // After a jump of its clock, the leader would step down.
+  tuning: { checkQuorum: false },
+};
+
+const MAX_ELECTION_MS = 1000;
+
+interface Member {
+  readonly node: Pick<RaftNode, "id" | "state" | "failure" | "submitBarrier">;
+  readonly disk: MemoryDisk;
+  readonly clock: TestClock;
+  readonly storeClock: TestClock;
+  readonly agenda: Agenda;
+  /** The difference between cluster time and `clock`, while this member leads. */
+  readonly time: { offset: number };
+}
+
+export class TestMembers {
+  readonly network: MemoryNetwork;
+  readonly #loop: TestLoop;
+  readonly #random: () => number;
+  readonly #store: KvStoreOptions;
+  readonly #running = new Set<Member>();
+  /** The last commit index for which the leader was asked to send heartbeats. */
+  #announced = 0;
+
+  constructor(loop: TestLoop, random: () => number, store: KvStoreOptions) {
+    this.network = new MemoryNetwork({ clock: new TestClock(loop, false) });
+    this.#loop = loop;
+    this.#random = random;
+    this.#store = store;
+    loop.onIdle = () => this.#announceCommit();
+  }
+
+  async start(): Promise<void> {
+    for (const { id } of MEMBERS) await this.#start(id, new MemoryDisk());
+    await this.#elect();
+  }
+
+  async killLeader(): Promise<void> {
+    const leader = this.#leader ?? (await this.#elect());
+    const { node, disk, clock, storeClock } = leader;
+    this.#running.delete(leader);
+    clock.stop();
+    storeClock.stop();
+    disk.crash();
+    this.network.crash(node.id);
+    await this.#elect();
+    await this.#start(node.id, disk);
+    await this.#elect();
+  }
+
+  /** Lets time pass at once. The followers do not take part, so they start no election. Only the leader's clock counts for cluster time. */
+  pass(ms: number): void {
+    const leader = this.#leader;
+    const followers = [...this.#running].filter((member) => member !== leader);
+    this.#loop.wallTime += ms;
+    for (const clock of this.#loop.clocks)
+      clock.pass(followers.some((member) => member.clock === clock) ? 1 : ms);
+  }
+
+  /** Returns the times in milliseconds until something is due by cluster time, and by the wall clock. */
+  async idleMs(): Promise<{ readonly cluster: number; readonly wall: number }> {
+    const { agenda, clock, time } = this.#leader ?? (await this.#elect());
+    return agenda.idleMs(clock.now() + time.offset, this.#loop.wallTime);
+  }
+
+  get #leader(): Member | undefined {
+    return [...this.#running].find(({ node }) => node.state.role === "leader");
+  }
+
+  /** Without time passing, followers would not learn that the last entry is committed. A read makes the leader send heartbeats. */
+  #announceCommit(): void {
+    const node = this.#leader?.node;
+    if (node === undefined || node.state.commitIndex === this.#announced) return;
+    this.#announced = node.state.commitIndex;
+    node.submitBarrier({ completed: () => undefined, failed: () => undefined }, 0);
+  }
+
+  async #start(id: string, disk: MemoryDisk): Promise<void> {
+    const clock = new TestClock(this.#loop, false);
+    const storeClock = new TestClock(this.#loop, true);
+    const agenda = new Agenda();
+    const store = kvStore({
+      ...this.#store,
+      clock: storeClock,
+      tables: agenda.tables,
+      sessionTimeoutMs: Number.MAX_SAFE_INTEGER,
+    });
+    const time = { offset: 0 };
+    const node = await RaftNode.start({
+      ...TIMING,
+      id,
+      members: MEMBERS,
+      storage: memoryStorage(disk),
+      transport: this.network.transport(),
+      clock,
+      random: this.#random,
+      stateMachine: store.stateMachine,
+      onClient: store.onClient,
+      whileLeading: (cluster) => {
+        time.offset = cluster.time - clock.now();
+        return store.whileLeading(cluster);
+      },
+    });
+    // `failure` has the error.
+    node.on("error", () => undefined);
+    this.#running.add({ node, disk, clock, storeClock, agenda, time });
+  }
+
+  /** Lets time pass until all members follow a leader that has nothing to do. */
+  async #elect(): Promise<Member> {
+    this.#loop.endsPauses = false;
+    for (let ms = 0; ms < MAX_ELECTION_MS; ms += 1) {
+      const lastIndex = this.#leader?.node.state.log.lastIndex;
+      this.pass(1);
+      await this.#loop.run();
+      const leader = this.#leader;
+      const isQuiet = [...this.#running].every(
+        ({ node: { state } }) => state.leader !== undefined && state.lastApplied === lastIndex,
+      );
+      if (leader === undefined || !isQuiet) continue;
+      this.#loop.endsPauses = true;
+      await this.#loop.run();
+      return leader;
+    }
+    const cause = [...this.#running].find(({ node }) => node.failure !== undefined)?.node.failure;
+    throw new RaftError("RAFT_TIMEOUT", "the test cluster has elected no leader", { cause });
+  }
+}
+
+/** Reads from the tables of a store when it has something to do next. */
+class Agenda {
+  readonly #opened = new Map<string, Table<unknown>>();
+  readonly #memory = memoryTables();
+  /** The tables for the store. A table can be opened more than once. */
+  readonly tables: Tables = {
+    table: <Value>(name: string, codec: ValueCodec<Value>) => {
+      const table = this.#opened.get(name) ?? this.#memory.table(name, codec);
+      this.#opened.set(name, table);
+      return table as Table<Value>;
+    },
+    snapshot: () => this.#memory.snapshot(),
+    restore: (chunks) => this.#memory.restore(chunks),
+    records: () => this.#memory.records(),
+  };
+
+  async idleMs(time: number, wallTime: number): Promise<{ cluster: number; wall: number }> {
+    const deadlines = new Deadlines(this.tables);
+    const appointments = new Deadlines(this.tables, "appointments");
+    await deadlines.load(time + 1);
+    await appointments.load(wallTime + 1);
+    const keyEnds = new Deadlines(this.tables, "key-ends");
+    await keyEnds.load(wallTime + 1);
+    let first = appointments.next;
+    for await (const [, schedule] of this.#opened.get("schedules")?.range() ?? []) {
+      const { next = 0 } = schedule as ScheduleStatus;
+      if (next > wallTime) first = Math.min(first, next);
+    }
+    return {
+      cluster: Math.min(deadlines.next - time, keyEnds.next - wallTime),
+      wall: first - wallTime,
+    };
+  }
+}

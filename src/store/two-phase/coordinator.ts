@@ -1,0 +1,366 @@
+/**
+ * The coordinator of two-phase commit. It writes a record, prepares the sources, decides in the store, and commits the sources. If it dies
+ * in between, the recovery of any process finishes its work. See docs/two-phase.md.
+ */
+
+import { callRules } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
+import { twoPhaseChannel } from "../../raft/util/channels.ts";
+import {
+  anyFunction,
+  checkOptions,
+  format,
+  hasMethods,
+  identifier,
+  isObject,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import { Scope } from "../../raft/util/scope.ts";
+import type { JobIds } from "../protocol/new-jobs.ts";
+import { callScope } from "../client/calls.ts";
+import type { ClientLeases } from "../client/leases.ts";
+import { CollectedWrites } from "../client/transactions.ts";
+import type { TransactionWrites } from "../client/transactions.ts";
+import { Records } from "./records.ts";
+import type { Begun, Decided } from "./records.ts";
+import { Recovery } from "./recovery.ts";
+import type { RecoverOptions } from "./recovery.ts";
+import type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
+import { partsOf } from "../client/client.ts";
+import type { KvClient } from "../client/client.ts";
+
+type ConnectionOf<Source> = Source extends TwoPhaseSource<infer Connection> ? Connection : never;
+
+/** The `tx` that `run` passes to your function. Writes to the store through `tx` take effect if the transaction commits. */
+export interface TwoPhaseTransaction<
+  Sources extends TwoPhaseSources = TwoPhaseSources,
+> extends TransactionWrites {
+  /** The id of the changes in the sources. No other transaction has it. */
+  readonly id: string;
+  /** Aborts if the transaction is given up before its decision, for example because its time is over. */
+  readonly signal: AbortSignal;
+  /**
+   * Runs `work` in a source and prepares its change. Resolves with the result of `work`. Call it at most once per source, and await it. If it
+   * rejects, nothing is committed, even if the function catches the error.
+   */
+  prepare<Name extends keyof Sources & string, Result>(
+    source: Name,
+    work: (connection: ConnectionOf<Sources[Name]>) => Result | Promise<Result>,
+  ): Promise<Result>;
+}
+
+/** The result of a transaction that is decided. It takes effect in all of its sources. */
+export interface TwoPhaseResult<Value = unknown> {
+  /** The id of the changes in the sources. */
+  readonly id: string;
+  /** The result of the function. */
+  readonly value: Value;
+  /** The sources that have not confirmed the commit, so the change may not be visible there yet. Recovery commits them. */
+  readonly pending: readonly string[];
+}
+
+/** Minimum time in milliseconds for each step after the function, so that a slow function does not leave the rest to recovery. */
+const MIN_STEP_MS = 2000;
+
+const sourceRule = hasMethods("prepare", "commit", "abort", "prepared");
+
+/** The parts that all transactions with one name share. */
+interface Shared {
+  readonly leases: ClientLeases;
+  readonly ids: JobIds;
+  readonly records: Records;
+  readonly sources: ReadonlyMap<string, TwoPhaseSource>;
+}
+
+/**
+ * Returns a coordinator for transactions that change several databases together or not at all. See docs/two-phase.md.
+ *
+ * ```ts
+ * const orders = twoPhase(db, "orders", { accounts: postgresSource(pool1), stock: postgresSource(pool2) });
+ * void orders.recover({ signal: shutdown });              // in every process
+ * await orders.run(async (tx) => {
+ *   await tx.prepare("accounts", (db) => db.query("update accounts set cents = cents - 500 where id = 7"));
+ *   await tx.prepare("stock", (db) => db.query("update stock set count = count - 1 where id = 3"));
+ * });
+ * ```
+ *
+ * All names have 1 to 64 characters. Processes with the same `name` finish each other's transactions. Throws `RAFT_INVALID_OPTION`.
+ */
+export function twoPhase<Sources extends TwoPhaseSources>(
+  db: KvClient,
+  name: string,
+  sources: Sources,
+): KvTwoPhase<Sources> {
+  const { calls, ids, leases } = partsOf(db);
+  throwIfInvalid(identifier("the name of a two-phase commit", name));
+  const entries = isObject(sources) && !Array.isArray(sources) ? Object.entries(sources) : [];
+  if (entries.length === 0)
+    throwIfInvalid([
+      `the sources must be an object like { orders: source }, not ${format(sources)}`,
+    ]);
+  for (const [key, source] of entries) {
+    throwIfInvalid(identifier("the name of a source", key));
+    throwIfInvalid(sourceRule(`the source ${format(key)}`, source));
+  }
+  const records = new Records(leases.calls, calls, name);
+  return new KvTwoPhase({ leases, ids, records, sources: new Map(Object.entries(sources)) });
+}
+
+/** Transactions that change several databases together or not at all. `twoPhase` returns it. */
+export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
+  readonly #shared: Shared;
+
+  /** @internal */
+  constructor(shared: Shared) {
+    this.#shared = shared;
+  }
+
+  /**
+   * Calls a function once, and commits all changes that it has prepared. After the decision, the call does not reject, and ignores `signal`.
+   *
+   * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. Each of the three later
+   * steps gets the rest of that time, or 2 seconds: the decision, the commits, and the deletion of the record.
+   *
+   * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered the
+   * decision, and recovery commits all changes or none. The call rejects like a transaction of the store, and with `RAFT_NOT_PREPARED` if the
+   * function throws an error or a source fails to prepare. That error is the `cause`.
+   */
+  async run<Value>(
+    run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,
+    options: CallOptions = {},
+  ): Promise<TwoPhaseResult<Value>> {
+    try {
+      throwIfInvalid(anyFunction("the function of a transaction", run));
+      checkOptions(options, callRules);
+    } catch (error) {
+      throw rejection("RAFT_INVALID_OPTION", messageOf(error));
+    }
+    return new Coordinator(this.#shared, options).run(run);
+  }
+
+  /**
+   * Finishes the transactions that coordinators have left behind, until `signal` aborts or the client is closed. Call it in every process.
+   *
+   * It never rejects. Problems go to the `logger` of the client, and all events to the diagnostics channel `quorate:two-phase`. Throws
+   * `RAFT_INVALID_OPTION`.
+   */
+  recover(options: RecoverOptions = {}): Promise<void> {
+    const { leases, records, sources } = this.#shared;
+    return new Recovery(leases, records, sources, options).run();
+  }
+}
+
+/** One call of `run`. */
+class Coordinator {
+  readonly #shared: Shared;
+  readonly #signal: AbortSignal | undefined;
+  readonly #timeoutMs: number;
+  readonly #deadline: number;
+  readonly #writes: CollectedWrites;
+  /** The sources whose `prepare` was called, and the names of those in which it has not ended. */
+  readonly #used = new Map<string, TwoPhaseSource>();
+  readonly #preparing = new Set<string>();
+  /** The first failure of a `prepare`. */
+  #failure: RaftError | undefined;
+
+  constructor(shared: Shared, { signal, timeoutMs }: CallOptions) {
+    const { settings } = shared.leases;
+    this.#shared = shared;
+    this.#signal = signal;
+    this.#timeoutMs = Math.ceil(timeoutMs ?? settings.timeoutMs);
+    this.#deadline = settings.clock.now() + this.#timeoutMs;
+    this.#writes = new CollectedWrites(shared.ids);
+    // The condition and the write of the decision.
+    this.#writes.count();
+    this.#writes.count();
+  }
+
+  async run<Value>(
+    run: (tx: TwoPhaseTransaction) => Value | Promise<Value>,
+  ): Promise<TwoPhaseResult<Value>> {
+    const begun = await this.#begin();
+    let value: Value;
+    let decided: Decided;
+    try {
+      value = await this.#prepareAll(begun.id, run);
+      decided = await this.#decide(begun);
+    } catch (error) {
+      if (isRaftError(error) && error.outcome === "rejected") await this.#abort(begun);
+      throw error;
+    }
+    return { id: begun.id, value, pending: await this.#commit(decided) };
+  }
+
+  /** Returns the time that is left in whole milliseconds, but at least `minMs`. */
+  #restMs(minMs: number): number {
+    return Math.max(minMs, Math.ceil(this.#deadline - this.#shared.leases.settings.clock.now()));
+  }
+
+  async #begin(): Promise<Begun> {
+    const rest = (): CallOptions => ({ signal: this.#signal, timeoutMs: this.#restMs(1) });
+    try {
+      return await this.#shared.records.begin(this.#timeoutMs, rest);
+    } catch (error) {
+      // If the record was written, it only expires.
+      throw isRaftError(error) ? rejection(error.code, error.message, { cause: error }) : error;
+    }
+  }
+
+  /** Calls the function. Resolves only if all sources that it has used are prepared. */
+  async #prepareAll<Value>(
+    id: string,
+    run: (tx: TwoPhaseTransaction) => Value | Promise<Value>,
+  ): Promise<Value> {
+    const { settings, closing } = this.#shared.leases;
+    const limits = { signal: this.#signal, timeoutMs: this.#restMs(1) };
+    const scope = callScope(settings.clock, limits, () => {
+      const waiting = this.#preparing.size > 0 ? this.#stillPreparing() : "its function still runs";
+      return `the transaction has not been prepared within ${this.#timeoutMs} ms: ${waiting}`;
+    }).endWith(closing);
+    const prepare = <Result>(name: string, work: (connection: unknown) => Result) => {
+      const prepared = this.#prepare(id, name, work, scope);
+      // `run` reports the failure, also if the function does not await this promise.
+      prepared.catch(() => undefined);
+      return prepared;
+    };
+    const tx = Object.assign(this.#writes, { id, signal: scope.signal, prepare });
+    try {
+      scope.signal.throwIfAborted();
+      const value = await scope.race(this.#call(() => run(tx as TwoPhaseTransaction)));
+      scope.signal.throwIfAborted();
+      return value;
+    } catch (error) {
+      scope.end(error);
+      throw error;
+    } finally {
+      this.#writes.end();
+      scope.dispose();
+    }
+  }
+
+  async #call<Value>(run: () => Value | Promise<Value>): Promise<Value> {
+    let value: Value;
+    try {
+      value = await run();
+    } catch (cause) {
+      if (this.#failure !== undefined && this.#failure.cause === cause) throw this.#failure;
+      throw notPrepared(`the function has thrown an error: ${messageOf(cause)}`, cause);
+    } finally {
+      this.#writes.end();
+    }
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#preparing.size === 0) return value;
+    throw notPrepared(`the function has returned, but ${this.#stillPreparing()}: await tx.prepare`);
+  }
+
+  async #prepare<Result>(
+    id: string,
+    name: string,
+    work: (connection: unknown) => Result,
+    scope: Scope,
+  ): Promise<Awaited<Result>> {
+    this.#writes.checkNotEnded();
+    if (this.#failure !== undefined) throw this.#failure;
+    try {
+      scope.signal.throwIfAborted();
+      throwIfInvalid(anyFunction("the second argument of tx.prepare", work));
+      const source = this.#use(name);
+      let result: Awaited<Result> | undefined;
+      const keepResult = async (connection: unknown) => (result = await work(connection));
+      await scope.race(
+        Promise.resolve(source.prepare(id, keepResult, scope.signal, this.#restMs(1))),
+      );
+      this.#preparing.delete(name);
+      return result as Awaited<Result>;
+    } catch (cause) {
+      const text = `the source ${format(name)} was not prepared: ${messageOf(cause)}`;
+      this.#failure ??= notPrepared(text, cause);
+      this.#preparing.delete(name);
+      throw cause;
+    }
+  }
+
+  #use(name: string): TwoPhaseSource {
+    const { sources } = this.#shared;
+    const source = sources.get(name);
+    if (source === undefined) {
+      const text = `there is no such source, only ${[...sources.keys()].map(format).join(", ")}`;
+      throw rejection("RAFT_INVALID_COMMAND", text);
+    }
+    if (this.#used.has(name)) {
+      const text = "a transaction can prepare a source only once: make all changes in one call";
+      throw rejection("RAFT_INVALID_COMMAND", text);
+    }
+    this.#used.set(name, source);
+    this.#preparing.add(name);
+    return source;
+  }
+
+  #stillPreparing(): string {
+    return `the source ${[...this.#preparing].map(format).join(" and ")} is not prepared yet`;
+  }
+
+  async #decide(begun: Begun): Promise<Decided> {
+    const options = { signal: this.#signal, timeoutMs: this.#restMs(MIN_STEP_MS) };
+    const sources = [...this.#used.keys()];
+    try {
+      return await this.#shared.records.decide(begun, sources, this.#writes.operations, options);
+    } catch (cause) {
+      if (isRaftError(cause) && cause.outcome === "rejected") throw cause;
+      // Reading the record would not help: it is also missing if recovery has committed all sources.
+      const text = `the decision on the transaction ${begun.id} is unknown, and recovery will commit all of its changes or none`;
+      const code = isRaftError(cause) ? cause.code : "RAFT_INTERNAL";
+      throw new RaftError(code, `${text}: ${messageOf(cause)}`, { outcome: "unknown", cause });
+    }
+  }
+
+  /** Nothing can decide the transaction any more, so the sources need not wait for the cluster. */
+  async #abort(begun: Begun): Promise<void> {
+    const discarding = this.#shared.records
+      .discard(begun, { timeoutMs: MIN_STEP_MS })
+      .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
+    await Promise.all([discarding, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
+  }
+
+  /** Returns the sources that have not confirmed the commit. */
+  async #commit(decided: Decided): Promise<readonly string[]> {
+    const { id, sources } = decided.decision;
+    const confirmed = await this.#endSources("commit", id, this.#restMs(MIN_STEP_MS));
+    await this.#shared.records
+      .confirm(decided, confirmed, { timeoutMs: this.#restMs(MIN_STEP_MS) })
+      .catch((error: unknown) => this.#report(id, undefined, "update the record", error));
+    return sources.filter((name) => !confirmed.includes(name));
+  }
+
+  /** Commits or aborts all sources at the same time. Returns those that have confirmed it in time. */
+  async #endSources(end: "commit" | "abort", id: string, timeoutMs: number): Promise<string[]> {
+    const { settings, closing } = this.#shared.leases;
+    const late = () => new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`);
+    const scope = new Scope(settings.clock, closing).endAfter(timeoutMs, late);
+    const confirmed: string[] = [];
+    await Promise.all(
+      [...this.#used].map(async ([name, source]) => {
+        try {
+          await scope.race(Promise.resolve(source[end](id, scope.signal)));
+          confirmed.push(name);
+        } catch (error) {
+          this.#report(id, name, `${end} the source ${format(name)}`, error);
+        }
+      }),
+    );
+    scope.dispose();
+    return confirmed;
+  }
+
+  /** Recovery repairs these failures, and warns if it fails, too. */
+  #report(id: string, source: string | undefined, action: string, error: unknown): void {
+    const { name } = this.#shared.records;
+    const message = `the transaction ${id} of ${format(name)} cannot ${action}: ${messageOf(error)}`;
+    twoPhaseChannel.publish({ type: "failed", name, source, id, message, error });
+  }
+}
+
+function notPrepared(text: string, cause?: unknown): RaftError {
+  return rejection("RAFT_NOT_PREPARED", text, { cause });
+}

@@ -1,0 +1,10 @@
+/** Exports of `quorate/two-phase`: transactions that change several databases together or not at all. */
+
+export { twoPhase } from "./coordinator.ts";
+export { listTwoPhase } from "./records.ts";
+export type { KvTwoPhase, TwoPhaseResult, TwoPhaseTransaction } from "./coordinator.ts";
+export type { KvListedTwoPhase } from "./records.ts";
+export type { RecoverOptions } from "./recovery.ts";
+export type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
+export { postgresSource } from "./postgres.ts";
+export type { PostgresConnection, PostgresPool } from "./postgres.ts";

@@ -1,0 +1,256 @@
+/** A PostgreSQL database as a source of two-phase commit. */
+
+import { randomBytes } from "node:crypto";
+import { messageOf, RaftError } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
+import type { TwoPhaseSource } from "./source.ts";
+
+/** The methods that `postgresSource` uses of a `PoolClient` of the package `pg`. */
+export interface PostgresConnection {
+  /** Runs SQL. `command` is the tag of the response, such as `"PREPARE"`. */
+  query(text: string): Promise<{ readonly command: string; readonly rows: readonly unknown[] }>;
+  /** Returns the connection to the pool, or closes it if `destroy` is true. */
+  release(destroy: boolean): void;
+  /** Adds a listener for the loss of the connection. */
+  on(event: "error", listener: (error: Error) => void): unknown;
+  /** Removes a listener that `on` has added. */
+  off(event: "error", listener: (error: Error) => void): unknown;
+}
+
+/** The parts that `postgresSource` uses of a `Pool` of the package `pg`. */
+export interface PostgresPool<Connection extends PostgresConnection = PostgresConnection> {
+  /** `max` is the maximum number of connections. Default 10. */
+  readonly options?: { readonly max?: number | undefined };
+  /** Takes a connection from the pool, and waits if none is free. */
+  connect(): Promise<Connection>;
+  /** Never called. TypeScript infers `Connection` only if this type has as many overloads as the pool. */
+  connect(callback: never): unknown;
+  /** Adds a listener for the errors of idle connections. */
+  on(event: "error", listener: (error: Error) => void): unknown;
+}
+
+/** The pauses between these attempts add up to a quarter of a second. */
+const BUSY_ATTEMPTS = 8;
+/** The largest value of a timeout of PostgreSQL. */
+const MAX_SETTING_MS = 2 ** 31 - 1;
+/** The default of `pg`. */
+const DEFAULT_POOL_SIZE = 10;
+
+const UNDEFINED_OBJECT = "42704";
+const OBJECT_IN_WRONG_STATE = "55000";
+
+/** The name of a prepared transaction. All databases of a server share these names, so each source adds a random part to the id. */
+const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
+
+/**
+ * Returns a source for `client.twoPhase` that uses a `Pool` of the package `pg`. Throws `RAFT_INVALID_OPTION`.
+ *
+ * The server needs `max_prepared_transactions` above 0. All processes must connect to the primary, as the same user.
+ *
+ * `work` gets a connection with an open transaction, in which `lock_timeout`, `statement_timeout` and
+ * `idle_in_transaction_session_timeout` are the remaining time. It must await its queries, and must neither end the transaction nor release
+ * the connection. If it fails, the connection is closed.
+ *
+ * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The source listens for the
+ * event `error` of the pool, so that the loss of an idle connection does not end the process.
+ */
+export function postgresSource<Connection extends PostgresConnection>(
+  pool: PostgresPool<Connection>,
+): TwoPhaseSource<Connection> {
+  throwIfInvalid(hasMethods("connect", "on")("the pool", pool));
+  if ("connectionParameters" in pool)
+    throwIfInvalid(["postgresSource needs a Pool of the package pg, not a Client"]);
+  const { prepares, others } = permitsOf(pool);
+  let listed: readonly Prepared[] = [];
+  return {
+    prepare(id, work, signal, timeoutMs = Infinity) {
+      const deadline = systemClock.now() + timeoutMs;
+      return withConnection(pool, prepares, signal, async (db) => {
+        await db.query(beginWithin(deadline - systemClock.now()));
+        const result = await work(db);
+        await prepareAs(db, `quorate:${id}:${randomBytes(8).toString("hex")}`);
+        return result;
+      });
+    },
+    commit: (id, signal) => withConnection(pool, others, signal, (db) => finish(db, "COMMIT", id)),
+    abort: (id, signal) => withConnection(pool, others, signal, (db) => finish(db, "ROLLBACK", id)),
+    async prepared(signal) {
+      listed = await withConnection(pool, others, signal, listPrepared);
+      return [...new Set(listed.map(({ id }) => id))];
+    },
+    manualCommands(id) {
+      const gids = listed.filter((each) => each.id === id).map(({ gid }) => literal(gid));
+      const all = (verb: Verb): string => gids.map((gid) => `${verb} PREPARED ${gid};`).join(" ");
+      return `${all("COMMIT")} or ${all("ROLLBACK")}`;
+    },
+  };
+}
+
+type Verb = "COMMIT" | "ROLLBACK";
+
+interface Prepared {
+  readonly id: string;
+  readonly gid: string;
+}
+
+/**
+ * Returns the statements that begin a transaction. The server must limit it, because it does not notice a deadlock across databases, a
+ * paused process, or a closed connection while a statement runs. A `SELECT` here would keep `work` from choosing the isolation level.
+ */
+function beginWithin(leftMs: number): string {
+  if (leftMs > MAX_SETTING_MS) return "BEGIN";
+  // 0 would mean that there is no limit.
+  const ms = Math.max(1, Math.ceil(leftMs));
+  const limits = ["lock", "statement", "idle_in_transaction_session"];
+  return ["BEGIN", ...limits.map((name) => `SET LOCAL ${name}_timeout = ${ms}`)].join("; ");
+}
+
+async function prepareAs(db: PostgresConnection, gid: string): Promise<void> {
+  const { command } = await db.query(`PREPARE TRANSACTION ${literal(gid)}`).catch((cause) => {
+    if (!String(fieldOf(cause, "hint")).includes("max_prepared_transactions")) throw cause;
+    const text = `${messageOf(cause)}: max_prepared_transactions of the server is too low, and its default is 0. Set it to at least max_connections, and restart PostgreSQL`;
+    throw new RaftError("RAFT_NOT_PREPARED", text, { cause });
+  });
+  // Without a healthy transaction, the statement succeeds with the tag ROLLBACK.
+  if (command === "PREPARE") return;
+  throw new RaftError(
+    "RAFT_NOT_PREPARED",
+    "PostgreSQL has prepared nothing. Either the function has caught the error of a statement, which needs a savepoint, or it has sent COMMIT or ROLLBACK itself, which it must not do: such a COMMIT cannot be undone",
+  );
+}
+
+async function listPrepared(db: PostgresConnection): Promise<readonly Prepared[]> {
+  const { rows } = await db.query(
+    `SELECT gid FROM pg_prepared_xacts WHERE database = current_database()
+     UNION ALL SELECT NULL WHERE pg_is_in_recovery()`,
+  );
+  return rows.flatMap((row) => {
+    const gid = fieldOf(row, "gid");
+    // A standby lists nothing, which would look like a confirmation.
+    if (typeof gid !== "string") {
+      const text = "the pool is connected to a standby of PostgreSQL: connect it to the primary";
+      throw new RaftError("RAFT_INVALID_OPTION", text);
+    }
+    const id = GID.exec(gid)?.[1];
+    return id === undefined ? [] : [{ id, gid }];
+  });
+}
+
+/** Ends all prepared transactions of the database with this id. There are several if sources share the database. */
+async function finish(db: PostgresConnection, verb: Verb, id: string): Promise<void> {
+  const failures: unknown[] = [];
+  for (const { gid } of (await listPrepared(db)).filter((each) => each.id === id)) {
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        await db.query(`${verb} PREPARED ${literal(gid)}`);
+      } catch (error) {
+        const code = fieldOf(error, "code");
+        // The transaction "is busy" while another process ends it.
+        if (code === OBJECT_IN_WRONG_STATE && attempt < BUSY_ATTEMPTS) {
+          await pause(systemClock, 2 ** attempt);
+          continue;
+        }
+        // The next transaction may belong to another user, and succeed.
+        if (code !== UNDEFINED_OBJECT) failures.push(error);
+      }
+      break;
+    }
+  }
+  if (failures.length > 0) throw failures[0];
+}
+
+/**
+ * Calls `use` with a connection, until `signal` aborts. After any failure, the connection is closed: its state is unknown, and further queries
+ * of `use` would run outside of the transaction.
+ */
+async function withConnection<Connection extends PostgresConnection, Value>(
+  pool: PostgresPool<Connection>,
+  permits: Permits,
+  signal: AbortSignal | undefined,
+  use: (db: Connection) => Promise<Value>,
+): Promise<Value> {
+  const scope = new Scope(systemClock, signal);
+  // The pool does not listen while a connection is in use, and an event without a listener would end the process.
+  const onError = (error: Error): void => scope.end(error);
+  // A request to the pool cannot be cancelled, so it keeps its permit even after the scope has ended.
+  const borrow = async (): Promise<Value> => {
+    const db = await pool.connect();
+    db.on("error", onError);
+    let isClean = true;
+    try {
+      scope.signal.throwIfAborted();
+      isClean = false;
+      const value = await scope.race(use(db));
+      isClean = true;
+      return value;
+    } finally {
+      db.release(!isClean);
+      db.off("error", onError);
+    }
+  };
+  try {
+    return await scope.race(permits.run(scope, borrow));
+  } finally {
+    scope.dispose();
+  }
+}
+
+/** Limits the number of tasks that run at the same time. The others wait in the order of their arrival. */
+class Permits {
+  #free: number;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  async run<Value>(scope: Scope, task: () => Promise<Value>): Promise<Value> {
+    scope.signal.throwIfAborted();
+    if (this.#free > 0) this.#free -= 1;
+    else {
+      await new Promise<void>((resolve, reject) => {
+        this.#waiting.add(resolve);
+        onAbort(
+          scope.signal,
+          () => this.#waiting.delete(resolve) && reject(scope.signal.reason as Error),
+        );
+      });
+    }
+    try {
+      return await task();
+    } finally {
+      const [next] = this.#waiting;
+      if (next === undefined) this.#free += 1;
+      else {
+        this.#waiting.delete(next);
+        next();
+      }
+    }
+  }
+}
+
+/** Several sources can share a pool. */
+const allPermits = new WeakMap<object, ReturnType<typeof permitsOf>>();
+
+function permitsOf(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {
+  const known = allPermits.get(pool);
+  if (known !== undefined) return known;
+  // The pool has already dropped the connection, and the next call reports it if the server is down.
+  pool.on("error", () => undefined);
+  const size = pool.options?.max ?? DEFAULT_POOL_SIZE;
+  // If all connections waited for the rows of a prepared transaction, none could commit it.
+  const permits = { prepares: new Permits(Math.max(1, size - 1)), others: new Permits(size) };
+  allPermits.set(pool, permits);
+  return permits;
+}
+
+function literal(text: string): string {
+  const quoted = `'${text.replaceAll("'", "''")}'`;
+  return text.includes("\\") ? `E${quoted.replaceAll("\\", "\\\\")}` : quoted;
+}
+
+function fieldOf(value: unknown, name: string): unknown {
+  return isObject(value) ? value[name] : undefined;
+}

@@ -1,0 +1,114 @@
+/** Helpers for servers of HTTP: they read bodies within limits, and keep out the pages of other web sites. */
+
+import { createHash, timingSafeEqual } from "node:crypto";
+import type { IncomingMessage } from "node:http";
+import { isIP } from "node:net";
+import type { Socket } from "node:net";
+import { rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+
+/** Maximum size of a body in bytes. A value of the store has at most 1 MiB, and JSON can need six characters for one. */
+export const MAX_BODY_BYTES: number = 8 * 2 ** 20;
+
+/** Maximum time in milliseconds to send a request. */
+export const REQUEST_WITHIN_MS = 10_000;
+
+/** Number of chunks of a body that are joined. Each one needs hundreds of bytes of memory, even if it contains only one. */
+const CHUNKS_PER_JOIN = 256;
+
+/**
+ * Resolves with the body of a request. Rejects with `RAFT_TOO_LARGE`, `RAFT_TIMEOUT`, `RAFT_CONNECTION_LOST`, or the error that `refusalAt`
+ * returns for the number of bytes so far. The rest of the body is then discarded, so that the caller can finish and read the answer.
+ */
+export function readBody(
+  request: IncomingMessage,
+  clock: Clock,
+  refusalAt: (length: number) => RaftError | undefined = () => undefined,
+): Promise<Buffer> {
+  if (Number(request.headers["content-length"]) > MAX_BODY_BYTES) return Promise.reject(tooLarge());
+  return new Promise((resolve, reject) => {
+    const chunks: Buffer[] = [];
+    let joined = 0;
+    let length = 0;
+    const add = (chunk: Buffer): void => {
+      length += chunk.length;
+      chunks.push(chunk);
+      if (chunks.length - joined === CHUNKS_PER_JOIN)
+        joined = chunks.push(Buffer.concat(chunks.splice(joined)));
+      const refusal = length > MAX_BODY_BYTES ? tooLarge() : refusalAt(length);
+      if (refusal !== undefined) fail(refusal);
+    };
+    const fail = (error: RaftError): void => {
+      timer.cancel();
+      request.off("data", add);
+      chunks.length = 0;
+      reject(error);
+    };
+    const timer = clock.setTimer(REQUEST_WITHIN_MS, () =>
+      fail(rejection("RAFT_TIMEOUT", `the body has not arrived within ${REQUEST_WITHIN_MS} ms`)),
+    );
+    request.on("data", add);
+    request.on("error", () => fail(rejection("RAFT_CONNECTION_LOST", "the body is incomplete")));
+    request.on("end", () => {
+      timer.cancel();
+      resolve(Buffer.concat(chunks.splice(0)));
+    });
+  });
+}
+
+/**
+ * Passes only the head of the first request of a new connection to its server, and discards all further data, unless the handler of this
+ * request has added the socket to `admitted` at once. The answer to a stranger must therefore close the connection.
+ *
+ * Node parses all requests that arrive together, and keeps kilobytes for each one, even if the handler destroys the socket. So a few
+ * megabytes from a stranger would fill the heap.
+ */
+export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): void {
+  const [parse] = socket.listeners("data") as ((chunk: Buffer) => void)[];
+  // Other runtimes do not parse HTTP in a listener.
+  if (parse === undefined) return;
+  /** The last characters so far, because the empty line after the head can begin there. `undefined` after the head. */
+  let before: string | undefined = "";
+  const pass = (chunk: Buffer): void => {
+    if (before === undefined) return;
+    const text = before + chunk.toString("latin1");
+    const end = /\n\r?\n/.exec(text);
+    const length = end === null ? chunk.length : end.index + end[0].length - before.length;
+    before = end === null ? text.slice(-2) : undefined;
+    parse(chunk.subarray(0, length));
+    if (admitted?.has(socket) !== true) return;
+    socket.off("data", pass).on("data", parse);
+    if (length < chunk.length) parse(chunk.subarray(length));
+  };
+  socket.off("data", parse).on("data", pass);
+}
+
+/**
+ * Returns whether `Host` is `localhost`, an IP address or one of `names`, which are in lower case. A web site can let its own name point to
+ * this machine, but then the browser sends this name. The port can be another one, because of a tunnel.
+ */
+export function hasOwnHost({ headers }: IncomingMessage, names: readonly string[] = []): boolean {
+  const [, ipv6, other = ""] = /^(?:\[(.*)\]|([^:]*))(?::\d+)?$/.exec(headers.host ?? "") ?? [];
+  const name = other.toLowerCase();
+  return name === "localhost" || names.includes(name) || isIP(ipv6 ?? name) !== 0;
+}
+
+/** Returns whether a page has sent the request, other than one with the origin `own`. */
+export function hasForeignOrigin({ headers }: IncomingMessage, own?: string): boolean {
+  return headers.origin !== undefined && headers.origin !== own;
+}
+
+/** Returns a function that compares a text with the secret in constant time. */
+export function matcherOf(secret: string): (given: string) => boolean {
+  const expected = hashOf(secret);
+  return (given) => timingSafeEqual(hashOf(given), expected);
+}
+
+function hashOf(text: string): Buffer {
+  return createHash("sha256").update(text).digest();
+}
+
+function tooLarge(): RaftError {
+  return rejection("RAFT_TOO_LARGE", `the body must have at most ${MAX_BODY_BYTES} bytes`);
+}

@@ -1,0 +1,179 @@
+/** Reads and checks the log of a stopped member, without changing anything. */
+
+import { isUtf8 } from "node:buffer";
+import { nameOf } from "../../raft/core/founding.ts";
+import { has, membersOf } from "../../raft/core/membership.ts";
+import type { Configuration, Entry } from "../../raft/core/types.ts";
+import type { RaftError } from "../../raft/errors.ts";
+import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
+import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import { LogInspection } from "../../raft/storage/log/inspection.ts";
+import type { Damage } from "../../raft/storage/log/inspection.ts";
+import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
+import { isObject } from "../../raft/util/check-options.ts";
+
+/** Selects entries of a log. */
+export interface LogRange {
+  /** Index of the first entry. Default: so that the last entry of the log is included. */
+  readonly from?: number | undefined;
+  /** Maximum number of entries. */
+  readonly limit: number;
+}
+
+/** The state that a member would start with, and entries of its log. */
+export interface LogContent {
+  readonly id: string;
+  readonly clusterId: string;
+  readonly stateMachine: string;
+  readonly currentTerm: number;
+  readonly votedFor: string | undefined;
+  /** The last entry that is known to be committed. Later ones can be committed, too. */
+  readonly commitIndex: number;
+  /** Texts such as `n1=host:port`. */
+  readonly members: readonly string[];
+  /** The last entry in the snapshot, or 0. */
+  readonly snapshotIndex: number;
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  /** If this is not empty, the other fields lack what the damaged records have changed. */
+  readonly damage: readonly Damage[];
+  readonly entries: readonly DescribedEntry[];
+}
+
+/** An entry as plain data. Bytes are objects with the property `hex`. */
+export interface DescribedEntry {
+  readonly index: number;
+  readonly term: number;
+  /** Says what the entry is, for example `put` or `configuration`. */
+  readonly type: string;
+  /** The other fields of the command, or the content of the entry. */
+  readonly content: Readonly<Record<string, unknown>>;
+}
+
+/** The result of `verifyLog`. The data is intact if there is no damage and no failure. */
+export interface LogVerdict {
+  readonly id: string;
+  /** Number of intact records of the log. */
+  readonly records: number;
+  /** Number of chunks of the snapshot. */
+  readonly chunks: number;
+  readonly damage: readonly Damage[];
+  /** The error with which the member cannot start. */
+  readonly failure: RaftError | undefined;
+}
+
+/**
+ * Returns everything that is intact in the folder of a `fileStorage`. Commands of the key-value store are decoded. Rejects with
+ * `RAFT_LOCKED` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has written the log.
+ */
+export function readLog(path: string, { from, limit }: LogRange): Promise<LogContent> {
+  return inspect(path, async (found) => {
+    const entries = await found.entries(
+      from ?? Math.max(1, found.state.lastIndex - limit + 1),
+      limit,
+    );
+    const described = entries.map((entry) => describeEntry(entry, found.header.stateMachine));
+    return { ...summaryOf(found), entries: described };
+  });
+}
+
+/** Checks all checksums of the log and the snapshot. Rejects like `readLog`. */
+export function verifyLog(path: string): Promise<LogVerdict> {
+  return inspect(path, async (found) => {
+    const failure = await found.verify();
+    const { header, records, state, damage } = found;
+    return { id: header.name, records, chunks: state.snapshot.chunks, damage, failure };
+  });
+}
+
+async function inspect<Result>(
+  path: string,
+  work: (found: LogInspection) => Promise<Result>,
+): Promise<Result> {
+  const folder = readOnlyFolder(path);
+  await folder.open();
+  try {
+    const found = new LogInspection(folder);
+    await found.read();
+    return await work(found);
+  } finally {
+    await folder.close();
+  }
+}
+
+function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "entries"> {
+  const { hardState, snapshot, compacted, lastIndex, configurations } = state;
+  const { configuration } = configurations.at(-1) ?? snapshot.meta.configuration;
+  const { votedFor, currentTerm, commitIndex } = hardState;
+  return {
+    id: header.name,
+    clusterId: header.clusterId,
+    stateMachine: header.stateMachine,
+    currentTerm,
+    votedFor: votedFor === undefined ? undefined : nameOf(votedFor),
+    commitIndex,
+    members: namesIn(configuration),
+    snapshotIndex: snapshot.meta.lastIncluded.index,
+    firstIndex: compacted.index + 1,
+    lastIndex,
+    damage,
+  };
+}
+
+/** `stateMachine` is the name in the log. The command of another state machine can look like one of the store. */
+function describeEntry(entry: Entry, stateMachine: string): DescribedEntry {
+  const { index, term, kind } = entry;
+  switch (kind) {
+    case "no-op":
+      return { index, term, type: "no-op", content: {} };
+    case "configuration":
+      return { index, term, type: kind, content: { members: namesIn(entry.configuration) } };
+    case "command":
+      return { index, term, ...describeCommand(entry.payload, stateMachine === STORE_NAME) };
+  }
+}
+
+/** Returns the members with their addresses. Members without a vote are marked. */
+function namesIn(configuration: Configuration): readonly string[] {
+  const voters = [...configuration.voters, ...configuration.votersOutgoing];
+  return membersOf(configuration).map(
+    ({ id, address }) => `${nameOf(id)}=${address}${has(voters, id) ? "" : " (does not vote)"}`,
+  );
+}
+
+/** The payload is a command of the store, another command of a client, or has been proposed without `withClients`. */
+function describeCommand(
+  payload: Uint8Array,
+  isStore: boolean,
+): Pick<DescribedEntry, "type" | "content"> {
+  const session = decodeSessionCommand(payload);
+  if (session?.type === "open") return { type: "open-session", content: {} };
+  if (session?.type === "close")
+    return { type: "close-session", content: { session: session.sessionId } };
+  const bytes = session?.payload ?? payload;
+  const command = isStore
+    ? (decodeCommand(bytes, FORMAT_VERSION) ?? decodeCommand(bytes, 1))
+    : undefined;
+  if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
+  const { type, ...fields } = command;
+  return { type, content: plain(fields) as DescribedEntry["content"] };
+}
+
+/** Number of levels of a command that are shown. Valid ones have fewer, but members of 0.2.0 have accepted further fields with any content. */
+const MAX_DEPTH = 20;
+
+/** Converts bytes to text if they are text, and otherwise to hexadecimal digits. Leaves out properties that are `undefined`. */
+function plain(value: unknown, depth: number = 0): unknown {
+  if (depth > MAX_DEPTH) return "...";
+  if (typeof value === "bigint") return String(value);
+  if (value instanceof Uint8Array) {
+    const bytes = Buffer.from(value);
+    return isUtf8(bytes) && !bytes.some((byte) => byte < 32)
+      ? bytes.toString()
+      : { hex: bytes.toString("hex") };
+  }
+  if (Array.isArray(value)) return value.map((item) => plain(item, depth + 1));
+  if (!isObject(value)) return value;
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined);
+  return Object.fromEntries(fields.map(([name, field]) => [name, plain(field, depth + 1)]));
+}

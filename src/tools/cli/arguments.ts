@@ -1,0 +1,198 @@
+/** Options that several commands share, and their values. An invalid one throws `UsageError` with the option and its value. */
+
+import { existsSync, readFileSync } from "node:fs";
+import { createSecureContext } from "node:tls";
+import { Option } from "commander";
+import type { Command } from "commander";
+import { messageOf, RaftError } from "../../raft/errors.ts";
+import type { Credentials, TlsOptions } from "../../raft/index.ts";
+import { addressFrom } from "../../raft/util/address.ts";
+import { UsageError } from "./failures.ts";
+
+/** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
+export const DEFAULT_BASE_PORT = 7101;
+export const DEFAULT_ENDPOINTS: readonly string[] = [0, 1, 2].map(
+  (offset) => `127.0.0.1:${DEFAULT_BASE_PORT + offset}`,
+);
+
+export const DEFAULT_CLUSTER_ID = "quorate";
+
+const DEFAULT_TIMEOUT_MS = 5000;
+
+/** Bounds of a duration in milliseconds. */
+export const DURATION = { min: 1, max: 86_400_000 } as const;
+
+type TlsFlags = { readonly tlsCert?: string; readonly tlsKey?: string; readonly tlsCa?: string };
+type CredentialFlags = TlsFlags & { readonly secretFile?: string };
+type ConnectionFlags = CredentialFlags & { readonly endpoints?: string };
+
+/** Values of the options that `asClient` declares. */
+export type ClientFlags = ConnectionFlags & { readonly timeout?: number; readonly json?: true };
+
+/** Settings for connections to the members. `connect` checks the endpoints. */
+export interface ClientSettings {
+  readonly endpoints: readonly string[];
+  readonly timeoutMs: number;
+  readonly credentials: Credentials;
+}
+
+/** An option whose value is converted to `Value`. */
+type Parsed<Flags extends string, Value, Default = undefined> = Option<
+  Flags,
+  undefined,
+  Default,
+  Value
+>;
+
+/** Declares the options that say how to reach a cluster. They can also be set in the environment. */
+export function connecting(command: Command): Command<[], ConnectionFlags> {
+  const endpoints = `addresses of the members: host:port,host:port,...; by default those of "quorate start", ${DEFAULT_ENDPOINTS.join(",")}`;
+  const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
+  return command
+    .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
+    .addOption(secretFileOption("the secret of the cluster, or a token"))
+    .addOption(
+      new Option("--tls-cert <FILE>", "for TLS: certificate of this client, as PEM").env(
+        "QUORATE_TLS_CERT",
+      ),
+    )
+    .addOption(new Option("--tls-key <FILE>", "for TLS: its key, as PEM").env("QUORATE_TLS_KEY"))
+    .addOption(new Option("--tls-ca <FILE>", ca).env("QUORATE_TLS_CA"));
+}
+
+/** Declares the options of a command that calls a cluster and prints the result. */
+export function asClient(command: Command, otherTimeout = ""): Command<[], ClientFlags> {
+  return connecting(command).addOption(timeoutOption(otherTimeout)).option("--json", "print JSON");
+}
+
+export function secretFileOption(content: string): Option<"--secret-file <FILE>"> {
+  return new Option(
+    "--secret-file <FILE>",
+    `file with ${content} (default: the file in QUORATE_SECRET_FILE, or else the value of QUORATE_SECRET)`,
+  );
+}
+
+/** `other` continues the sentence about the default. */
+export function timeoutOption(other = ""): Parsed<"--timeout <MS>", number> {
+  const text = `maximum duration of the command in milliseconds (default: ${DEFAULT_TIMEOUT_MS}${other})`;
+  return integerOption("--timeout <MS>", text, DURATION);
+}
+
+export function clusterIdOption(): Parsed<"--cluster-id <ID>", string, string> {
+  const text = "name of the cluster; members with another one are refused";
+  return textOption("--cluster-id <ID>", text).default<string>(DEFAULT_CLUSTER_ID);
+}
+
+/** Returns an option for an integer within bounds. */
+export function integerOption<Flags extends string>(
+  flags: Flags,
+  description: string,
+  { min, max = Number.MAX_SAFE_INTEGER }: { readonly min: number; readonly max?: number },
+): Parsed<Flags, number> {
+  const option = new Option(flags, description);
+  return option.argParser((text) => {
+    const value = Number(text);
+    if (/^\d+$/.test(text) && value >= min && value <= max) return value;
+    throw new UsageError(
+      `${option.long} must be an integer from ${min} to ${max}, got ${JSON.stringify(text)}`,
+    );
+  });
+}
+
+/** Returns an option for a name or a path. Without the check, `--data $UNSET --insecure` would create the folder "--insecure". */
+export function textOption<Flags extends string>(
+  flags: Flags,
+  description: string,
+): Parsed<Flags, string> {
+  const option = new Option(flags, description);
+  return option.argParser((text) => {
+    if (text !== "" && !text.startsWith("--")) return text;
+    throw new UsageError(`${option.long} needs a value, got ${JSON.stringify(text)}`);
+  });
+}
+
+/** Checks the operand of a command that writes or reads a file. */
+export function fileFrom(path: string): string {
+  if (path !== "") return path;
+  throw new UsageError("FILE must not be empty");
+}
+
+/** Throws `RAFT_INVALID_OPTION` if there is a file at `path`. */
+export function assertAbsent(path: string): void {
+  if (existsSync(path))
+    throw new RaftError("RAFT_INVALID_OPTION", `${path} exists: use --force to replace it`);
+}
+
+/** Parses the members in `id=host:port,...`. `RaftNode.start` checks that they are different. */
+export function peers(text: string): readonly { readonly id: string; readonly address: string }[] {
+  return itemsOf(text).map((item) => {
+    const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
+    if (id !== undefined && (addressFrom(address)?.port ?? 0) > 0) return { id, address };
+    const expected = "a list of id=host:port with ports from 1 to 65535";
+    throw new UsageError(`--peers must be ${expected}, got ${JSON.stringify(item)}`);
+  });
+}
+
+/** Parses the addresses in `host:port,...`. */
+export function addresses(option: string, text: string): readonly string[] {
+  return itemsOf(text).map((item) => {
+    if ((addressFrom(item)?.port ?? 0) > 0) return item;
+    throw new UsageError(
+      `--${option} must be host:port with a port from 1 to 65535, got ${JSON.stringify(item)}`,
+    );
+  });
+}
+
+/** Splits a list at its commas and removes spaces around them. */
+export function itemsOf(text: string): readonly string[] {
+  return text.split(",").map((item) => item.trim());
+}
+
+export function clientSettings(flags: ClientFlags): ClientSettings {
+  const { endpoints, timeout = DEFAULT_TIMEOUT_MS } = flags;
+  return {
+    endpoints: endpoints === undefined ? DEFAULT_ENDPOINTS : itemsOf(endpoints),
+    timeoutMs: timeout,
+    credentials: credentialsFrom(flags),
+  };
+}
+
+/** Reads the files of the credentials. Without any, the transport and the link use the environment. */
+export function credentialsFrom(flags: CredentialFlags): Credentials {
+  return { secret: contentOf("secret-file", flags.secretFile), tls: tlsFrom(flags) };
+}
+
+/** Reads a text file. The error does not contain the path, because a user may pass the secret itself by mistake. */
+export function contentOf(option: string, path: string | undefined): string | undefined {
+  try {
+    return path === undefined ? undefined : readFileSync(path, "utf8");
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new UsageError(`--${option} must be the path of a file that can be read, got ${code}`);
+  }
+}
+
+/** Reads the three TLS files, or none. */
+function tlsFrom({ tlsCert: cert, tlsKey: key, tlsCa: ca }: TlsFlags): TlsOptions | undefined {
+  if (cert === undefined && key === undefined && ca === undefined) return undefined;
+  if (cert === undefined || key === undefined || ca === undefined) {
+    throw new UsageError("TLS needs all of --tls-cert, --tls-key and --tls-ca");
+  }
+  return {
+    cert: pemFrom("tls-cert", cert),
+    key: pemFrom("tls-key", key),
+    ca: pemFrom("tls-ca", ca),
+  };
+}
+
+/** Reads a file and checks its content, because errors of `node:tls` do not name the option. */
+function pemFrom(option: "tls-cert" | "tls-key" | "tls-ca", path: string): Buffer {
+  try {
+    const pem = readFileSync(path);
+    // `node:tls` accepts any bytes as `ca` and then trusts no peer, but it checks the bytes of a `cert`.
+    createSecureContext(option === "tls-key" ? { key: pem } : { cert: pem });
+    return pem;
+  } catch (error) {
+    throw new UsageError(`--${option} cannot be used: ${messageOf(error)}`);
+  }
+}

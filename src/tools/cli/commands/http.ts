@@ -1,0 +1,137 @@
+/** `quorate http`: serves the store over HTTP and JSON. */
+
+import { once } from "node:events";
+import type { Command } from "commander";
+import { messageOf } from "../../../raft/errors.ts";
+import { openApiDocument, serveHttp } from "../../../store/http/index.ts";
+import type { HttpServer, HttpServerOptions } from "../../../store/http/index.ts";
+import { connect } from "../../../index.ts";
+import { createToken } from "../../../raft/index.ts";
+import { TcpClientLink } from "../../../raft/client/index.ts";
+import { lineLogger } from "../../../raft/util/logging.ts";
+import { withEnvironment } from "../../../raft/util/environment.ts";
+import {
+  clientSettings,
+  connecting,
+  contentOf,
+  credentialsFrom,
+  DURATION,
+  integerOption,
+  itemsOf,
+  textOption,
+} from "../arguments.ts";
+import type { ClientSettings } from "../arguments.ts";
+import { UsageError } from "../failures.ts";
+import { abortOn, print, printLog } from "../terminal.ts";
+
+const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds (default: 5000)";
+
+export function http(command: Command): void {
+  connecting(command)
+    .description(
+      `Serves keys, watches, leases, locks, queues and machines to programs in any language. Each call is POST /v1/NAME with a
+JSON object; docs/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
+several behind a load balancer. GET /readyz says whether it reaches a leader.
+
+Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
+SIGHUP makes it read the files of its secret, its token and its certificates again.`,
+    )
+    .addOption(
+      textOption("--listen <HOST:PORT>", "address of this server").default("127.0.0.1:7180"),
+    )
+    .addOption(
+      textOption(
+        "--token-file <FILE>",
+        'callers must send its text as "Authorization: Bearer TOKEN"',
+      ),
+    )
+    .addOption(textOption("--https-cert <FILE>", "certificate of this server, as PEM"))
+    .addOption(textOption("--https-key <FILE>", "its key, as PEM"))
+    .addOption(
+      textOption(
+        "--allowed-hosts <LIST>",
+        "without a token: names of this server, other than localhost",
+      ),
+    )
+    .option("--insecure", "listen beyond loopback without HTTPS or without a token")
+    .addOption(integerOption("--timeout <MS>", TIMEOUT, DURATION))
+    .option("--openapi", "only print the OpenAPI document of all calls")
+    .action(async (flags) => {
+      if (flags.openapi === true) return print(JSON.stringify(openApiDocument(), undefined, 2));
+      const { listen, tokenFile, httpsCert, httpsKey, insecure } = flags;
+      if ((httpsCert === undefined) !== (httpsKey === undefined))
+        throw new UsageError("HTTPS needs both --https-cert and --https-key");
+      const { credentials: _, ...settings } = clientSettings(flags);
+      const allowedHosts =
+        flags.allowedHosts === undefined ? undefined : itemsOf(flags.allowedHosts);
+      await serve(
+        settings,
+        { listen, insecure, allowedHosts },
+        {
+          forCluster: () => asApplication(credentialsFrom(flags)),
+          forCallers() {
+            const [cert, key] = [
+              contentOf("https-cert", httpsCert),
+              contentOf("https-key", httpsKey),
+            ];
+            const tls = cert === undefined || key === undefined ? undefined : { cert, key };
+            return { token: contentOf("token-file", tokenFile)?.trim(), tls };
+          },
+        },
+      );
+    });
+}
+
+/** Reads the files of the credentials. Throws `UsageError`. */
+interface CredentialFiles {
+  forCluster(): ClientSettings["credentials"];
+  forCallers(): Pick<HttpServerOptions, "token" | "tls">;
+}
+
+/** Serves until SIGINT or SIGTERM arrives. */
+async function serve(
+  settings: Omit<ClientSettings, "credentials">,
+  options: HttpServerOptions,
+  files: CredentialFiles,
+): Promise<void> {
+  const stop = abortOn("SIGINT", "SIGTERM");
+  const link = new TcpClientLink(files.forCluster());
+  const client = connect({ ...settings, link });
+  try {
+    const starting = serveHttp(client, { ...options, ...files.forCallers() });
+    const reloadAll = (server: HttpServer): void => {
+      reload("the cluster", () => link.setCredentials(files.forCluster()));
+      reload("callers", () => server.setCredentials(files.forCallers()));
+    };
+    process.on("SIGHUP", () => void starting.then(reloadAll, () => undefined));
+    const server = await starting;
+    print(`Listening on ${server.url}`);
+    if (!stop.aborted) await once(stop, "abort");
+    await server.close();
+  } finally {
+    await client.close();
+  }
+}
+
+/** A server must survive a file that is missing or half written. */
+function reload(side: string, load: () => void): void {
+  const logger = lineLogger("http", printLog);
+  try {
+    load();
+    logger.info(`has loaded its credentials for ${side}`);
+  } catch (error) {
+    logger.error(`keeps its former credentials for ${side}: ${messageOf(error)}`);
+  }
+}
+
+/** Replaces a secret by the token of an application. All servers use the same name, because a lease belongs to a name. */
+function asApplication(credentials: ClientSettings["credentials"]): ClientSettings["credentials"] {
+  const { secret, tls } = withEnvironment(credentials);
+  const all = tls === undefined ? String(secret ?? "").match(/[^\s,]+/g) : null;
+  if (all === null) return credentials;
+  return {
+    secret: all.map((each) =>
+      each.startsWith("quorate-token.") ? each : createToken(each, "http"),
+    ),
+  };
+}

@@ -1,0 +1,75 @@
+/** The actions of `quorate jobs` that delete queues, subscriptions and schedules. */
+
+import type { Command } from "commander";
+import type { KvClient } from "../../../index.ts";
+import type { Answer } from "../call.ts";
+import { tableWithHeadings } from "../terminal.ts";
+
+/** With `isEmpty`, the command fails if the queue does not exist. */
+type Output = Answer & { readonly isEmpty?: boolean };
+
+export function addUpkeep(
+  parent: Pick<Command, "command">,
+  run: (queue: string, work: (client: KvClient) => Promise<Output>) => Promise<void>,
+): void {
+  parent
+    .command("empty <QUEUE>")
+    .description("delete all waiting and delayed jobs, except sagas that have started a step")
+    .action((queue) => run(queue, (client) => empty(client, queue)));
+  parent
+    .command("remove <QUEUE>")
+    .description("delete a queue with all its jobs, settings, subscriptions and schedules")
+    .action((queue) => run(queue, (client) => remove(client, queue)));
+  parent
+    .command("subscriptions")
+    .description("list which queues get the messages of which topics")
+    .action(() => run("", listSubscriptions));
+  parent
+    .command("unsubscribe <TOPIC> <QUEUE>")
+    .description("add no more messages of a topic to a queue")
+    .action((topic, queue) => run(queue, (client) => unsubscribe(client, topic, queue)));
+  parent
+    .command("unschedule <NAME>")
+    .description("delete a schedule; its jobs remain")
+    .action((name) => run("", (client) => unschedule(client, name)));
+}
+
+async function empty(client: KvClient, queue: string): Promise<Output> {
+  const { deleted, kept } = await client.queue(queue).empty();
+  const jobs = deleted === 1 ? "1 job" : `${deleted} jobs`;
+  const sagas = kept === 0 ? "" : ` Sagas that remain, because they have started a step: ${kept}.`;
+  const text = `Deleted ${jobs} of the queue ${JSON.stringify(queue)}.${sagas}`;
+  return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
+}
+
+async function remove(client: KvClient, queue: string): Promise<Output> {
+  const removed = await client.queue(queue).remove();
+  const isUsed = (await client.listQueues()).some(({ name }) => name === queue);
+  const note = isUsed ? " A program still uses it, so it exists again, with default settings." : "";
+  const text = `Removed the queue ${JSON.stringify(queue)}.${note}`;
+  return { text, json: { removed }, isEmpty: !removed };
+}
+
+async function listSubscriptions(client: KvClient): Promise<Output> {
+  const json = await client.listSubscriptions();
+  if (json.length === 0) return { json, text: "There are no subscriptions." };
+  const rows = json.map(({ topic, queue }) => [topic, queue]);
+  return { json, text: tableWithHeadings(["TOPIC", "QUEUE"], rows) };
+}
+
+async function unsubscribe(client: KvClient, topic: string, queue: string): Promise<Output> {
+  const all = await client.listSubscriptions();
+  const names = `the queue ${JSON.stringify(queue)} to the topic ${JSON.stringify(topic)}`;
+  if (!all.some((each) => each.topic === topic && each.queue === queue))
+    return { problem: `there is no subscription of ${names}`, json: { deleted: false } };
+  await client.topic(topic).unsubscribe(queue);
+  return { text: `Ended the subscription of ${names}.`, json: { deleted: true } };
+}
+
+async function unschedule(client: KvClient, name: string): Promise<Output> {
+  const schedule = `schedule ${JSON.stringify(name)}`;
+  if (!(await client.listSchedules()).some((each) => each.name === name))
+    return { problem: `there is no ${schedule}`, json: { deleted: false } };
+  await client.unschedule(name);
+  return { text: `Deleted the ${schedule}.`, json: { deleted: true } };
+}

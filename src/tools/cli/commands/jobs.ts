@@ -1,0 +1,297 @@
+/** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists the schedules. */
+
+import type { Command } from "commander";
+import { fieldsOfJob } from "../../dashboard/jobs.ts";
+import { isRaftError } from "../../../raft/errors.ts";
+import { systemClock } from "../../../raft/index.ts";
+import { connect, MAX_DEAD_LETTERS } from "../../../index.ts";
+import type { JobState, KvClient, KvJobInfo, KvListedQueue } from "../../../index.ts";
+import { holderOf } from "../../../store/util/holders.ts";
+import { visible } from "../../../raft/util/logging.ts";
+import { asClient } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { addUpkeep } from "./jobs-upkeep.ts";
+import { durationOf, printError, tableWithHeadings } from "../terminal.ts";
+
+/** The output of a command. */
+interface Output extends Answer {
+  /** Whether nothing was found, perhaps because the queue does not exist. */
+  readonly isEmpty?: boolean;
+}
+
+/** Maximum number of queues that an error message names. */
+const MAX_NAMES = 20;
+
+const HOUR_MS = 3_600_000;
+
+export function jobs(command: Command): void {
+  const parent = asClient(command)
+    .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues.
+
+The exit code is 1 if the queue does not exist, or has no job or dead letter with this ID.`);
+  const run = (queue: string, work: (client: KvClient) => Promise<Output>): Promise<void> =>
+    call(parent.opts(), connect, async (client) => {
+      const { isEmpty = false, ...output } = await work(client);
+      const problem = (isEmpty ? await absenceOf(client, queue) : undefined) ?? output.problem;
+      // The JSON does not show whether the queue or only the job is missing.
+      if (parent.opts().json && problem !== undefined) printError(problem);
+      return { ...output, problem };
+    });
+  parent
+    .command("list [QUEUE]")
+    .description(
+      "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed or running",
+    )
+    .action((queue = "") => run(queue, (client) => list(client, queue)));
+  parent
+    .command("show <QUEUE> <ID>")
+    .description("show a job with its data, progress, result and last error")
+    .action((queue, id) => run(queue, (client) => show(client, queue, id)));
+  parent
+    .command("dead <QUEUE>")
+    .description("list the dead letters of a queue: jobs that have failed for the last time")
+    .action((queue) => run(queue, (client) => dead(client, queue)));
+  parent
+    .command("redrive <QUEUE> [ID]")
+    .description("run all dead letters again, or the one with this id")
+    .action((queue, id) => run(queue, (client) => redrive(client, queue, id)));
+  parent
+    .command("delete <QUEUE> <ID>")
+    .description("delete a job or a dead letter; if the job is running, its result has no effect")
+    .action((queue, id) => run(queue, (client) => remove(client, queue, id)));
+  parent
+    .command("delete-dead <QUEUE>")
+    .description("delete all dead letters, except those of sagas with steps that were not undone")
+    .option("--sagas", "delete these, too")
+    .action((queue, { sagas = false }) => run(queue, (client) => removeDead(client, queue, sagas)));
+  parent
+    .command("pause <QUEUE>")
+    .description('start no more jobs until "quorate jobs resume QUEUE"')
+    .action((queue) => run(queue, (client) => pause(client, queue, true)));
+  parent
+    .command("resume <QUEUE>")
+    .description("start jobs again")
+    .action((queue) => run(queue, (client) => pause(client, queue, false)));
+  addUpkeep(parent, run);
+}
+
+async function list(client: KvClient, queue: string): Promise<Output> {
+  if (queue !== "") return outputOfJobs(queue, await allJobs(client, queue));
+  const queues = await client.listQueues();
+  const rows = queues.map((each) => {
+    const { name, waiting, delayed, running, dead: deadLetters, finished, undone } = each;
+    const counts = [waiting, delayed, running, deadLetters, finished, undone].map(String);
+    return [name, stateOf(each), ...counts];
+  });
+  const text = rows.length === 0 ? "There are no queues." : tableWithHeadings(QUEUE_HEADINGS, rows);
+  const json = queues.map((each) => ({
+    ...each,
+    rateLimit: each.rateLimit ?? null,
+    attemptTimeoutMs: each.attemptTimeoutMs ?? null,
+  }));
+  return { text, json };
+}
+
+const QUEUE_HEADINGS = [
+  "QUEUE",
+  "STATE",
+  "WAITING",
+  "DELAYED",
+  "RUNNING",
+  "DEAD",
+  "FINISHED",
+  "UNDONE",
+];
+
+/** Says why no job starts, or that jobs can start. */
+function stateOf(queue: KvListedQueue): string {
+  const { isPaused, dead: deadLetters, running, freeWorkers, waiting, rateLimit } = queue;
+  if (isPaused) return "paused";
+  if (deadLetters >= MAX_DEAD_LETTERS) return "too many dead letters";
+  if (running === 0 && freeWorkers === 0) return "no workers";
+  if (rateLimit === undefined || waiting === 0) return "active";
+  return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
+}
+
+async function allJobs(client: KvClient, queue: string, state?: JobState): Promise<KvJobInfo[]> {
+  const all: KvJobInfo[] = [];
+  let after: string | undefined;
+  do {
+    const page = await client.queue(queue).list({ state, after, limit: 1_000 });
+    all.push(...page.jobs);
+    after = page.next;
+  } while (after !== undefined);
+  return all;
+}
+
+/** Returns a job with `null` for each field that it does not have. */
+function jsonOf(job: KvJobInfo): object {
+  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, value ?? null]));
+}
+
+async function show(client: KvClient, queue: string, id: string): Promise<Output> {
+  const job = await client.queue(queue).get(id);
+  if (job === undefined) {
+    const problem = `the job ${JSON.stringify(id)} does not exist, or has finished and is not kept any more`;
+    return { problem, json: null, isEmpty: true };
+  }
+  const lines = fieldsOfJob(job).map(([name, text]) => `${name}:`.padEnd(10) + visible(text));
+  return { text: lines.join("\n"), json: jsonOf(job) };
+}
+
+function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
+  const rows = all.map((job) => {
+    const { id, attempts, key, host, process } = job;
+    const owner = process === undefined ? "-" : holderOf(host, process);
+    return [id, momentOf(job), String(attempts), owner, key ?? "-"];
+  });
+  const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed or running.`;
+  const json = all.map(jsonOf);
+  const isEmpty = rows.length === 0;
+  return { text: isEmpty ? none : tableWithHeadings(JOB_HEADINGS, rows), json, isEmpty };
+}
+
+const JOB_HEADINGS = ["JOB", "STATE", "ATTEMPTS", "PROCESS", "KEY"];
+
+function momentOf({ state, startedAt, dueAt = startedAt }: KvJobInfo): string {
+  const dueInMs = Number(dueAt) - systemClock.wallTime();
+  if (state !== "delayed") return `${state} for ${durationOf(Math.max(0, -dueInMs))}`;
+  if (dueInMs > HOUR_MS) return `due at ${dueAt?.toISOString()}`;
+  return `due in ${durationOf(Math.max(0, dueInMs))}`;
+}
+
+async function dead(client: KvClient, queue: string): Promise<Output> {
+  const letters = await allJobs(client, queue, "dead");
+  const rows = letters.map(({ id, attempts, endedAt, error = "" }) => [
+    id,
+    String(attempts),
+    endedAt?.toISOString() ?? "-",
+    error,
+  ]);
+  const none = `The queue ${JSON.stringify(queue)} has no dead letters.`;
+  const headings = ["JOB", "ATTEMPTS", "DIED AT", "REASON"];
+  const isEmpty = rows.length === 0;
+  return {
+    text: isEmpty ? none : tableWithHeadings(headings, rows),
+    json: letters.map(jsonOf),
+    isEmpty,
+  };
+}
+
+async function redrive(client: KvClient, queue: string, id: string | undefined): Promise<Output> {
+  const count = await client.queue(queue).redrive({ id });
+  const text = `The queue ${JSON.stringify(queue)} runs ${lettersOf(count)} again.`;
+  const json = { redriven: count };
+  const isEmpty = count === 0;
+  if (id === undefined) return { text: text + (await supersededIn(client, queue)), json, isEmpty };
+  if (count > 0) return { text, json, isEmpty };
+  const name = JSON.stringify(id);
+  const missing = `there is no dead letter ${name}, or a newer job had this id`;
+  return { problem: missing, json, isEmpty };
+}
+
+/** Returns a line about the dead letters that `redrive` leaves out, if there are any. */
+async function supersededIn(client: KvClient, queue: string): Promise<string> {
+  const letters = await allJobs(client, queue, "dead");
+  const { length } = letters.filter(({ isSuperseded }) => isSuperseded);
+  if (length === 0) return "";
+  return `\nLeft out: ${lettersOf(length)}, because a newer job had the same id. Use delete-dead to remove such letters.`;
+}
+
+async function remove(client: KvClient, queue: string, id: string): Promise<Output> {
+  const isMissing = !(await client.queue(queue).delete(id));
+  const job = `the job ${JSON.stringify(id)}`;
+  const problem = isMissing ? `${job} does not exist` : undefined;
+  return { text: `Deleted ${job}.`, problem, json: { deleted: !isMissing }, isEmpty: isMissing };
+}
+
+async function removeDead(client: KvClient, queue: string, sagas: boolean): Promise<Output> {
+  const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ sagas });
+  const text = `Deleted ${lettersOf(deleted)} of the queue ${JSON.stringify(queue)}.`;
+  const reason = `Not deleted: ${lettersOf(kept)} of sagas, because some of their steps were not undone.`;
+  const advice = "Undo them with redrive, or add --sagas to delete them anyway.";
+  const isEmpty = deleted + kept === 0;
+  return {
+    text: kept === 0 ? text : `${text}\n${reason} ${advice}`,
+    json: { deleted, kept },
+    isEmpty,
+  };
+}
+
+function lettersOf(count: number): string {
+  return count === 1 ? "1 dead letter" : `${count} dead letters`;
+}
+
+async function pause(client: KvClient, queue: string, isPaused: boolean): Promise<Output> {
+  try {
+    await (isPaused ? client.queue(queue).pause() : client.queue(queue).resume());
+  } catch (error) {
+    // The queue does not exist.
+    if (isRaftError(error, "RAFT_INVALID_COMMAND"))
+      return { json: { isPaused: false }, isEmpty: true };
+    throw error;
+  }
+  const name = `The queue ${JSON.stringify(queue)}`;
+  const text = isPaused
+    ? `${name} starts no more jobs. Those that are running continue.`
+    : `${name} starts jobs again.`;
+  return { text, json: { isPaused } };
+}
+
+/** If a queue does not exist, returns a text that says so and names those that exist. */
+async function absenceOf(client: KvClient, queue: string): Promise<string | undefined> {
+  const names = (await client.listQueues()).map(({ name }) => name);
+  if (names.includes(queue)) return undefined;
+  const known = visible(names.slice(0, MAX_NAMES).join(", "));
+  const all = names.length > MAX_NAMES ? `${known} and others` : known;
+  const advice = names.length === 0 ? "no queue exists yet" : `the queues are ${all}`;
+  return `there is no queue ${JSON.stringify(queue)}: ${advice}`;
+}
+
+// `quorate schedules`: lists the schedules of jobs with their next occurrences.
+
+const SCHEDULE_HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT", "SKIPPED"];
+
+export function schedules(command: Command): void {
+  asClient(command)
+    .description(
+      `Lists all schedules with their last and their next occurrence. The times are in UTC. An occurrence is the last
+one if it has added a job to the queue. One is skipped if the previous job has not ended (overlap), the cluster was
+unavailable (late), or the queue was full. "quorate jobs unschedule NAME" deletes a schedule.`,
+    )
+    .action((flags) => call(flags, connect, listSchedules));
+}
+
+async function listSchedules(client: KvClient): Promise<Answer> {
+  const all = await client.listSchedules();
+  const json = all.map(({ cron, everyMs, last, next, lastSkipped, ...schedule }) => ({
+    ...schedule,
+    cron: cron ?? null,
+    everyMs: everyMs ?? null,
+    last: textOf(last),
+    next: textOf(next),
+    lastSkipped: lastSkipped === undefined ? null : { ...lastSkipped, at: textOf(lastSkipped.at) },
+  }));
+  const rows = json.map(({ name, cron, everyMs, timeZone, queue, last, next, ...rest }) => {
+    const { skipped, lastSkipped: skip, isQueueFull } = rest;
+    const times = cron === null ? [`every ${everyMs} ms`, "-"] : [cron, timeZone];
+    const skips = skip === null ? "-" : `${skipped}, last ${skip.at} (${skip.reason})`;
+    return [
+      name,
+      ...times,
+      isQueueFull ? `${queue} (full)` : queue,
+      last ?? "-",
+      next ?? "-",
+      skips,
+    ];
+  });
+  const text =
+    rows.length === 0 ? "There are no schedules." : tableWithHeadings(SCHEDULE_HEADINGS, rows);
+  return { json, text };
+}
+
+/** Returns a time such as "2030-01-01T00:00Z". Leaves out seconds that are 0. */
+function textOf(moment: Date | undefined): string | null {
+  return moment === undefined ? null : moment.toISOString().replace(/(:00)?\.000Z/, "Z");
+}

@@ -1,0 +1,255 @@
+/** `quorate kv`: a single call to the key-value store, or a watch. */
+
+import type { Command } from "commander";
+import { connect, MAX_KEY_TTL_MS, valueFromJson, valueToJson } from "../../../index.ts";
+import type {
+  Expectation,
+  KvClient,
+  KvEvent,
+  KvValue,
+  KvWrite,
+  PutOptions,
+  VersionedValue,
+} from "../../../index.ts";
+import { visible } from "../../../raft/util/logging.ts";
+import { asClient, integerOption } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { UsageError } from "../failures.ts";
+import { abortOn, print, tabbed } from "../terminal.ts";
+
+/** Options of the actions that write a value. */
+interface WriteFlags {
+  readonly number?: true;
+  readonly jsonValue?: true;
+  readonly ttl?: number;
+  readonly delete?: true;
+  readonly expect?: string;
+  readonly expectAbsent?: true;
+  readonly expectIndex?: number;
+}
+
+const LOCAL = "read what the responding member has applied, which may be out of date";
+const NUMBER = "the value is a number";
+const JSON_VALUE = "the value is JSON: an object, an array, true, false or null";
+const TTL = "the key expires after this time in milliseconds; without it, the key is permanent";
+
+export function kv(command: Command): void {
+  const parent = asClient(command).description(`Reads and writes keys.
+
+A write is applied at most once, even if it is sent several times because a connection is lost. If the command cannot
+find out whether the write was applied, it says so. Put a key or a value that begins with a dash after --.`);
+  const run = (work: (client: KvClient) => Promise<Answer | undefined>): Promise<void> =>
+    call(parent.opts(), connect, work);
+  const ttl = integerOption("--ttl <MS>", TTL, { min: 1, max: MAX_KEY_TTL_MS });
+  parent
+    .command("get <KEY>")
+    .description(
+      "print the value, unchanged unless the output is a terminal; exit code 1 if the key does not exist",
+    )
+    .option("--local", LOCAL)
+    .action((key, { local }) => run((client) => get(client, key, local)));
+  parent
+    .command("put <KEY> <VALUE>")
+    .description("set the value")
+    .option("--number", NUMBER)
+    .option("--json-value", JSON_VALUE)
+    .addOption(ttl)
+    .action((key, text, flags) =>
+      run(async (client) =>
+        written(key, await client.put(key, valueFrom(text, flags), putOptions(flags))),
+      ),
+    );
+  parent
+    .command("delete <KEY>")
+    .description("remove the key")
+    .action((key) => run((client) => remove(client, key)));
+  parent
+    .command("cas <KEY> [VALUE]")
+    .description("set the value if one of the --expect options holds, otherwise exit code 1")
+    .option("--expect <VALUE>", "the key must have this value")
+    .option("--expect-absent", "the key must not exist")
+    .addOption(
+      integerOption("--expect-index <N>", "the last write of the key must have this log index", {
+        min: 1,
+      }),
+    )
+    .option("--delete", "remove the key instead of setting a VALUE")
+    .option("--number", NUMBER)
+    .option("--json-value", JSON_VALUE)
+    .addOption(ttl)
+    .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
+  parent
+    .command("range [START] [END]")
+    .description("print the keys from START to END, without END itself, and their values")
+    .addOption(
+      integerOption("--limit <N>", "maximum number of keys, up to 1000 (default: 100)", {
+        min: 1,
+        max: 1000,
+      }),
+    )
+    .option("--reverse", "print the keys in descending order")
+    .option("--local", LOCAL)
+    .action((start, end, { local, ...rest }) =>
+      run((client) => range(client, { start, end, ...rest }, local)),
+    );
+  const after = "print only the changes after this log index, if a member still has them";
+  parent
+    .command("watch [PREFIX]")
+    .description(
+      "print the keys that begin with PREFIX, and then every change until Ctrl-C: its log index, its type, the key and the value",
+    )
+    .addOption(integerOption("--after <INDEX>", after, { min: 0 }))
+    .action((prefix, flags) =>
+      run((client) => watch(client, prefix, flags.after, parent.opts().json)),
+    );
+}
+
+/** Requests the previous value, because the user sees the result. */
+const PREVIOUS = { previous: true };
+
+async function get(client: KvClient, key: string, isLocal = false): Promise<Answer> {
+  const { index, value, modifiedIndex = null } = await client.get(key, consistencyOf(isLocal));
+  if (value === undefined) {
+    const problem = `the key ${JSON.stringify(key)} does not exist`;
+    return { problem, json: { key, value: null, modifiedIndex, index } };
+  }
+  const json = { key, value: jsonOf(value), modifiedIndex, index };
+  return { text: textOf(value), isValue: true, json };
+}
+
+async function remove(client: KvClient, key: string): Promise<Answer> {
+  const write = await client.delete(key, PREVIOUS);
+  const answer = written(key, write);
+  const wasThere = write.previous !== undefined;
+  return wasThere ? answer : { ...answer, text: `${answer.text}; the key did not exist` };
+}
+
+async function compareAndSet(
+  client: KvClient,
+  key: string,
+  text: string | undefined,
+  flags: WriteFlags,
+): Promise<Answer> {
+  if ((text === undefined) !== (flags.delete === true))
+    throw new UsageError("kv cas needs either a VALUE or --delete", "kv cas");
+  const value = text === undefined ? undefined : valueFrom(text, flags);
+  const expectation = expectationFrom(flags);
+  return written(key, await client.compareAndSet(key, expectation, value, putOptions(flags)));
+}
+
+async function range(
+  client: KvClient,
+  keys: Parameters<KvClient["range"]>[0],
+  isLocal = false,
+): Promise<Answer> {
+  const { index, entries, more } = await client.range(keys, consistencyOf(isLocal));
+  const lines = entries.map(({ key, value }) => tabbed(key, textOf(value)));
+  if (more) lines.push("(more keys follow: raise --limit, or continue with another START)");
+  const found = entries.map((entry) => ({ key: entry.key, ...versionedJson(entry) }));
+  const text = lines.length === 0 ? undefined : lines.join("\n");
+  return { text, json: { entries: found, more, index } };
+}
+
+/** Prints events until Ctrl-C. */
+async function watch(
+  client: KvClient,
+  prefix = "",
+  after?: number,
+  isJson = false,
+): Promise<undefined> {
+  // The watch itself waits without a word until a member answers.
+  await client.waitForLeader();
+  const signal = abortOn("SIGINT", "SIGTERM");
+  for await (const event of client.watch({ prefix, after, signal })) {
+    const lines = isJson ? [JSON.stringify(eventJson(event))] : linesOf(event);
+    for (const line of lines) print(line);
+  }
+}
+
+function eventJson({ changes, ...event }: KvEvent): object {
+  const values = changes.map((change) =>
+    change.type === "put" ? { ...change, value: jsonOf(change.value) } : change,
+  );
+  return { ...event, changes: values };
+}
+
+function linesOf({ type, index, changes }: KvEvent): readonly string[] {
+  const lines = changes.map((change) => {
+    const fields = [String(change.index), change.type, change.key];
+    return tabbed(...fields, ...(change.type === "put" ? [textOf(change.value)] : []));
+  });
+  return type === "state" ? [`keys at log index ${index}: ${lines.length}`, ...lines] : lines;
+}
+
+function written(key: string, { index, status, previous }: KvWrite): Answer {
+  const json = { key, status, index, previous: versionedJson(previous) };
+  if (status === "ok") return { text: `ok, at log index ${index}`, json };
+  const found =
+    previous === undefined
+      ? "it does not exist"
+      : `its value is ${visible(textOf(previous.value))}, written at log index ${previous.index}`;
+  return { problem: `${status}: the key ${JSON.stringify(key)} was not changed; ${found}`, json };
+}
+
+function putOptions({ ttl }: WriteFlags): PutOptions {
+  return { ...PREVIOUS, ttlMs: ttl };
+}
+
+function expectationFrom(options: WriteFlags): Expectation {
+  const index = options.expectIndex;
+  const given: Expectation[] = [];
+  if (options.expect !== undefined) {
+    given.push({ type: "value", value: valueFrom(options.expect, options) });
+  }
+  if (options.expectAbsent) given.push({ type: "absent" });
+  if (index !== undefined) given.push({ type: "index", index });
+  const [expectation] = given;
+  if (expectation !== undefined && given.length === 1) return expectation;
+  throw new UsageError(
+    `kv cas needs exactly one of --expect, --expect-absent and --expect-index, got ${given.length}`,
+    "kv cas",
+  );
+}
+
+function valueFrom(text: string, options: WriteFlags): KvValue {
+  if (options.jsonValue === true) return dataFrom(text);
+  if (options.number !== true) return text;
+  const value = Number(text);
+  if (text.trim() === "" || !Number.isFinite(value))
+    throw new UsageError(
+      `with --number, the value must be a finite number, got ${JSON.stringify(text)}`,
+    );
+  const isWhole = !/^[^x]*[.e]/i.test(text);
+  if (isWhole && !Number.isSafeInteger(value))
+    throw new UsageError(
+      `with --number, integers must not exceed 2^53 - 1: ${text} would be rounded to ${value}`,
+    );
+  return value;
+}
+
+function dataFrom(text: string): KvValue {
+  try {
+    return valueFromJson(text);
+  } catch {
+    throw new UsageError(`with --json-value, the value must be JSON, got ${JSON.stringify(text)}`);
+  }
+}
+
+function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable" | "local" } {
+  return { consistency: isLocal ? "local" : "linearizable" };
+}
+
+function textOf(value: KvValue): string {
+  if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
+  return typeof value === "string" ? value : valueToJson(value);
+}
+
+/** Converts a value to JSON. Bytes become `{"$bytes":"BASE64"}`, which `--json-value` accepts. */
+function jsonOf(value: KvValue): unknown {
+  return JSON.parse(valueToJson(value));
+}
+
+function versionedJson(found: VersionedValue | undefined): object | null {
+  return found === undefined ? null : { value: jsonOf(found.value), modifiedIndex: found.index };
+}

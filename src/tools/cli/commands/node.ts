@@ -1,0 +1,417 @@
+/** `quorate node`: runs one member of a cluster. */
+
+import { once } from "node:events";
+import { setFlagsFromString } from "node:v8";
+import type { Command } from "commander";
+import { HealthServer } from "../../../store/embed/health-server.ts";
+import { runMember } from "../../../store/embed/member.ts";
+import type { Member, MemberSettings } from "../../../store/embed/member.ts";
+import { isRaftError, messageOf, RaftError } from "../../../raft/errors.ts";
+import type {
+  MemberCredentials,
+  PeerIdentity,
+  PeerMessage,
+  TcpTransportOptions,
+  Transport,
+  TransportContext,
+  TransportHandler,
+} from "../../../raft/index.ts";
+import { TcpTransport } from "../../../raft/index.ts";
+import { withEnvironment } from "../../../raft/util/environment.ts";
+import { callLibc, returnFreedMemory } from "../../../raft/util/libc.ts";
+import { lineLogger } from "../../../raft/util/logging.ts";
+import {
+  addresses,
+  clusterIdOption,
+  DURATION,
+  integerOption,
+  peers,
+  textOption,
+  contentOf,
+  credentialsFrom,
+  secretFileOption,
+} from "../arguments.ts";
+import { UsageError } from "../failures.ts";
+import type { MemberEvent, PeersMessage } from "../local-cluster/cluster.ts";
+import { abortOn, printLog } from "../terminal.ts";
+import { moduleUrl } from "../../../store/embed/options.ts";
+
+const MIB = 1024 * 1024;
+
+/** Maximum time for the process to end after its member has stopped. */
+const END_WITHIN_MS = 1000;
+
+/** Interval at which the parent process is told what the member waits for. Shorter waits are not reported. */
+const WAITING_INTERVAL_MS = 1000;
+
+/** The parsed arguments. */
+export interface NodeSettings extends MemberSettings {
+  /** Address of the server for health checks. */
+  readonly health: string | undefined;
+  readonly stopWithParent: boolean;
+  readonly transport: TcpTransportOptions;
+  /** Reads the files of the credentials again. Throws `UsageError`. */
+  readonly readCredentials: () => MemberCredentials;
+}
+
+/** The connections of a member with its process. */
+export interface NodeHost {
+  readonly transport: Transport;
+  /** Resolves when the member must stop. */
+  readonly stopping: Promise<unknown>;
+  /** Writes a line of the log. */
+  readonly log: (line: string) => void;
+  /** Receives the events for a parent process. */
+  readonly report: (event: MemberEvent) => void;
+}
+
+export function node(command: Command): void {
+  const settings = declareSettings(command);
+  command
+    .description(
+      `Runs one member of a cluster until it receives SIGINT or SIGTERM. Start one on each machine, with the same --peers.
+The cluster is created as soon as all of them run for the first time. With --join, the member waits until an existing
+cluster adds it. SIGHUP makes it read the files of its secret, its certificates and its revoked names again.`,
+    )
+    .usage(
+      "--id <ID> --data <DIR> (--peers <LIST> | --join <LIST> --address <HOST:PORT>) [options]",
+    )
+    .action(() => runProcess(settings()));
+}
+
+/** Resolves when the member was stopped. Rejects with the error that stopped it. */
+async function runProcess(settings: NodeSettings): Promise<void> {
+  saveMemory();
+  let separable: SeparableTransport | undefined;
+  const onMessage = ({ areReachable }: PeersMessage): void => {
+    if (separable !== undefined) separable.areReachable = areReachable;
+  };
+  try {
+    const transport = new TcpTransport(settings.transport);
+    process.on("SIGHUP", () => reload(settings, transport));
+    if (settings.stopWithParent) {
+      separable = new SeparableTransport(transport);
+      process.on("message", onMessage);
+    }
+    await runNode(settings, {
+      transport: separable ?? transport,
+      stopping: settings.stopWithParent
+        ? parentEnds()
+        : once(abortOn("SIGINT", "SIGTERM"), "abort"),
+      log: printLog,
+      report: tellParent,
+    });
+    endSoon();
+  } catch (error) {
+    const code = isRaftError(error) ? error.code : "RAFT_INTERNAL";
+    tellParent({ type: "failed", code, message: messageOf(error) });
+    throw error;
+  } finally {
+    // The next signal ends the process at once. A listener for "disconnect" or "message" would keep it alive.
+    for (const name of ["SIGINT", "SIGTERM", "disconnect"]) process.removeAllListeners(name);
+    process.off("message", onMessage);
+  }
+}
+
+/** A member must survive a file that is missing or half written. */
+function reload({ member, readCredentials }: NodeSettings, transport: TcpTransport): void {
+  try {
+    transport.setCredentials(withEnvironment(readCredentials()));
+  } catch (error) {
+    const logger = lineLogger(member.id, printLog);
+    logger.error(`keeps its former credentials: ${messageOf(error)}`);
+  }
+}
+
+/** These settings apply to the whole process, so a member in the process of a service must not make them. */
+function saveMemory(): void {
+  returnFreedMemory();
+  // By default, V8 lets the heap grow to four times its live size between two full collections. Only those free the written batches
+  // of LevelDB, of whose size V8 knows nothing.
+  setFlagsFromString("--heap-growing-percent=25");
+}
+
+function withOptions(command: Command) {
+  return command
+    .addOption(
+      textOption(
+        "--id <ID>",
+        "id of this member, 1 to 64 characters without /",
+      ).makeOptionMandatory(),
+    )
+    .option("--peers <LIST>", "the first members: id=host:port,id=host:port,...")
+    .option("--join <LIST>", "addresses of members of an existing cluster: host:port,host:port,...")
+    .option(
+      "--address <HOST:PORT>",
+      "address at which members and clients reach this member (default: the one in --peers). A member that --peers does not list needs it, and joins the cluster of those members, as with --join",
+    )
+    .addOption(
+      textOption("--data <DIR>", "folder for the data of this member").makeOptionMandatory(),
+    )
+    .addOption(
+      textOption("--machines <FILE>", "JavaScript module that exports results of defineMachine"),
+    )
+    .option("--listen <HOST:PORT>", "address to listen on (default: the address of this member)")
+    .option(
+      "--health <HOST:PORT>",
+      "answer health checks over HTTP at this address, without TLS: GET /healthz while the process works, GET /readyz with 200 when this member is ready for clients, otherwise with 503, and GET /metrics for Prometheus",
+    )
+    .addOption(clusterIdOption())
+    .addOption(
+      secretFileOption(
+        'the secret of the cluster from "quorate secret", or with two during a change',
+      ),
+    )
+    .option(
+      "--revoked-file <FILE>",
+      "file with the names of tokens or certificates to refuse, one per line",
+    )
+    .option("--tls-cert <FILE>", "for mutual TLS: certificate with the id of this member, as PEM")
+    .option("--tls-key <FILE>", "its key")
+    .option("--tls-ca <FILE>", "certificate of the authority for members and clients")
+    .option("--insecure", "allow other machines to connect without a secret or certificates");
+}
+
+function withTuning(command: ReturnType<typeof withOptions>) {
+  const max = 1e9;
+  return command
+    .addOption(
+      integerOption(
+        "--election-timeout <MS>",
+        "a member that has not heard from the leader for 1 to 2 times this long starts an election",
+        DURATION,
+      ).default(500),
+    )
+    .addOption(
+      integerOption(
+        "--heartbeat-interval <MS>",
+        "interval between the leader's heartbeats",
+        DURATION,
+      ).default(50),
+    )
+    .addOption(
+      integerOption(
+        "--snapshot-entries <N>",
+        "number of log entries between two snapshots (default: 200000)",
+        { min: 1, max },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--quota-mib <N>",
+        "refuse new data when the data folder is larger (default: almost half of the disk)",
+        { min: 8, max },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--reserve-mib <N>",
+        "refuse new data when less is free on the disk (default: 256, or a third of a small disk)",
+        { min: 1, max },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--command-timeout <MS>",
+        "interrupt a command of --machines after this time (default: 200)",
+        { min: 1, max: 60_000 },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--watch-history-mib <N>",
+        "memory for the latest changes of keys; a watch that falls further behind gets the state again (default: 8)",
+        { min: 1, max: 1024 },
+      ),
+    )
+    .addOption(
+      integerOption(
+        "--verify-every <MS>",
+        "time between two comparisons of the members' states; 0 turns them off (default: 86400000, a day)",
+        { min: 0, max: 365 * DURATION.max },
+      ),
+    )
+    .option(
+      "--check-invariants",
+      "check all invariants of the algorithm after every step, which is slow, and stop if one is violated",
+    )
+    .option(
+      "--stop-with-parent",
+      "for programs that start members: report events over the IPC channel, and stop when it closes",
+    );
+}
+
+/** Declares the options of `quorate node`. After they were parsed, the returned function converts them, or throws `UsageError`. */
+export function declareSettings(command: Command): () => NodeSettings {
+  const declared = withTuning(withOptions(command));
+  return () => {
+    const flags = declared.opts();
+    const { id, data, clusterId, quotaMib, reserveMib, snapshotEntries: everyEntries } = flags;
+    const { listen, insecure, stopWithParent = false } = flags;
+    const cluster = clusterFrom(id, flags);
+    if (stopWithParent && !process.connected)
+      throw new UsageError("--stop-with-parent needs a parent process with an IPC channel");
+    const readCredentials = (): MemberCredentials => ({
+      ...credentialsFrom(flags),
+      revoked: contentOf("revoked-file", flags.revokedFile)
+        ?.split("\n")
+        .map((line) => line.trim())
+        .filter(Boolean),
+    });
+    return {
+      data,
+      machines: flags.machines && moduleUrl(flags.machines),
+      commandTimeoutMs: flags.commandTimeout,
+      watchHistoryBytes: flags.watchHistoryMib && flags.watchHistoryMib * MIB,
+      storage: {
+        quotaBytes: quotaMib && quotaMib * MIB,
+        reserveBytes: reserveMib && reserveMib * MIB,
+      },
+      health: flags.health === undefined ? undefined : addresses("health", flags.health)[0],
+      stopWithParent,
+      transport: { listen, insecure, ...readCredentials() },
+      readCredentials,
+      member: {
+        id,
+        ...cluster,
+        clusterId,
+        electionTimeoutMs: flags.electionTimeout,
+        heartbeatIntervalMs: flags.heartbeatInterval,
+        verifyEveryMs: flags.verifyEvery,
+        // Keeps a tenth of the entries in the log for members that are slightly behind.
+        snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
+        tuning: { invariants: flags.checkInvariants ? "all" : "cheap" },
+      },
+    };
+  };
+}
+
+/**
+ * Returns the members of a new cluster, or how to reach an existing one. A member that is missing in `--peers` joins the cluster
+ * of the members there, but only with `--address`, because its id may be misspelled.
+ */
+function clusterFrom(
+  id: string,
+  values: { readonly peers?: string; readonly join?: string; readonly address?: string },
+) {
+  const [given] = values.address === undefined ? [] : addresses("address", values.address);
+  if (values.join !== undefined) {
+    if (values.peers !== undefined) throw new UsageError("--peers and --join exclude each other");
+    if (given === undefined) throw new UsageError("--address is missing");
+    return { join: addresses("join", values.join), address: given };
+  }
+  if (values.peers === undefined) throw new UsageError("--peers is missing");
+  const members = peers(values.peers);
+  const self = members.find((member) => member.id === id);
+  const address = given ?? self?.address;
+  if (address === undefined) {
+    const ids = members.map((member) => member.id).join(", ");
+    throw new UsageError(
+      `--id must be one of the ids in --peers (${ids}), got ${JSON.stringify(id)}`,
+    );
+  }
+  if (self !== undefined) return { members, address };
+  return { join: members.map((member) => member.address), address };
+}
+
+/** Runs a member in this process. Resolves when it was stopped. Rejects with the error that stopped it. */
+export async function runNode(
+  settings: NodeSettings,
+  { transport, stopping, log, report }: NodeHost,
+): Promise<void> {
+  // Answers while the member reads its data, which can take longer than a liveness check allows.
+  const health =
+    settings.health === undefined ? undefined : await HealthServer.listen(settings.health);
+  const logger = lineLogger(settings.member.id, log);
+  const onStarted = (member: Member): void => {
+    member.on("role", ({ role, term }) => report({ type: "role", role, term }));
+    report({ type: "started" });
+    reportWaiting(member, report);
+  };
+  try {
+    const { listen } = settings.transport;
+    await runMember(settings, { transport, listen, stopping, logger, health, onStarted });
+  } finally {
+    health?.close();
+  }
+}
+
+/** Reports what the member waits for, each time that this changes, until it has a cluster. */
+function reportWaiting(member: Member, report: NodeHost["report"]): void {
+  let last: string | undefined;
+  const timer = setInterval(() => {
+    const { members, waitingFor } = member.status();
+    if (waitingFor !== last) report({ type: "waiting", text: waitingFor });
+    last = waitingFor;
+    if (members.length > 0) clearInterval(timer);
+  }, WAITING_INTERVAL_MS);
+  timer.unref();
+}
+
+/** Resolves when the parent closes the IPC channel or ends. Ctrl-C also reaches the parent, which then decides. */
+function parentEnds(): Promise<unknown> {
+  process.on("SIGINT", () => undefined);
+  return once(abortOn("SIGTERM", "disconnect"), "abort");
+}
+
+/**
+ * Ends the process even if a name lookup hangs. A lookup cannot be cancelled, and `process.exit` waits for it. A signal would not
+ * end the first process of a container. The timer does not keep the process alive.
+ */
+function endSoon(): void {
+  setTimeout(() => callLibc("void _exit(int)", 0), END_WITHIN_MS).unref();
+}
+
+function tellParent(event: MemberEvent): void {
+  // Ignores errors: if the parent has ended, this process is about to stop.
+  if (process.connected) process.send?.(event, undefined, undefined, () => undefined);
+}
+
+// A transport that can lose all messages between this member and the others.
+
+class SeparableTransport implements Transport {
+  /** Whether messages arrive. Clients can connect in both cases. */
+  areReachable = true;
+  readonly #transport: Transport;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  start(context: TransportContext, handler: TransportHandler): Promise<void> {
+    // The compiler then also asks for the optional callbacks.
+    const all: Required<TransportHandler> = {
+      onProgress: (from) => handler.onProgress?.(from),
+      onPeerGone: (id) => handler.onPeerGone?.(id),
+      onMessage: (message) => {
+        if (this.areReachable) handler.onMessage(message);
+      },
+      introduce: () => handler.introduce(),
+      admitPeer: (peer) => handler.admitPeer(peer),
+      onRefused: (peer, refusal) => handler.onRefused(peer, refusal),
+      onClient: (connection) => handler.onClient(connection),
+    };
+    return this.#transport.start(context, all);
+  }
+
+  send(message: PeerMessage): void {
+    if (this.areReachable) this.#transport.send(message);
+  }
+
+  setPeers(...members: Parameters<Transport["setPeers"]>): void {
+    this.#transport.setPeers(...members);
+  }
+
+  identify(address: string, signal: AbortSignal): Promise<PeerIdentity> {
+    return this.#transport.identify(address, signal);
+  }
+
+  relay(...parts: Parameters<Transport["relay"]>): ReturnType<Transport["relay"]> {
+    if (this.areReachable) return this.#transport.relay(...parts);
+    return Promise.reject(new RaftError("RAFT_CONNECTION_LOST", "this member is cut off"));
+  }
+
+  close(): Promise<void> {
+    return this.#transport.close();
+  }
+}

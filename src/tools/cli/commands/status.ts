@@ -1,0 +1,390 @@
+/** `quorate status` prints the state of each endpoint and each other member, and `quorate report` writes it to a file with more details. */
+
+import { writeFile } from "node:fs/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Command } from "commander";
+import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
+import type { MemberStatus, RemoteStatus } from "../../../raft/client/index.ts";
+import { isRaftError, storageFailure } from "../../../raft/errors.ts";
+import type { RaftError } from "../../../raft/errors.ts";
+import { connect, STORE_NAME } from "../../../index.ts";
+import type { KvListedTwoPhase } from "../../../store/two-phase/index.ts";
+import type { Credentials } from "../../../raft/index.ts";
+import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
+import { sizeOf } from "../../../raft/util/check-options.ts";
+import { version } from "../../../raft/util/version.ts";
+import { visible } from "../../../raft/util/logging.ts";
+import {
+  asClient,
+  assertAbsent,
+  clientSettings,
+  connecting,
+  fileFrom,
+  timeoutOption,
+} from "../arguments.ts";
+import type { ClientFlags, ClientSettings } from "../arguments.ts";
+import { describeFailure, Exit, withCause } from "../failures.ts";
+import { durationOf, print, printError, styled, table } from "../terminal.ts";
+import { remarksOnCheck } from "./verify.ts";
+import { listTwoPhase } from "../../../store/two-phase/index.ts";
+
+/** The answer of an endpoint, or of a member with its own address as `endpoint`. */
+export type Report =
+  /** `through`: the endpoint that has passed the question on. */
+  | { readonly endpoint: string; readonly status: RemoteStatus; readonly through?: string }
+  | { readonly endpoint: string; readonly error: RaftError; readonly id?: string };
+
+/** Maximum time to wait for a member to become ready unless `--timeout` is given. It first has to read its data. */
+const READY_TIMEOUT_MS = 60_000;
+
+/** Maximum time in milliseconds for a further question to a member, such as why it is not ready. */
+const LAST_QUESTION_MS = 2000;
+
+/** Time in milliseconds for which an answer that was passed on waits for one from the member's own address. */
+const PREFERENCE_MS = 100;
+
+/** Age in milliseconds from which a decided transaction is late. Recovery has had two rounds by then. */
+const LATE_MS = 5000;
+
+export function status(command: Command): void {
+  asClient(command, `, and ${READY_TIMEOUT_MS} with --ready`)
+    .description(
+      `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
+entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
+If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
+commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint responds.`,
+    )
+    .option(
+      "--ready [ID]",
+      "first wait until the member at each endpoint is ready: it belongs to a cluster and has applied all that is committed. Behind a balancer, name the member. If one is not ready within the timeout, the exit code is 1",
+    )
+    .action(show);
+}
+
+async function show(flags: ClientFlags & { readonly ready?: string | true }): Promise<void> {
+  const settings = clientSettings(flags);
+  const { endpoints, credentials } = settings;
+  const readyWithinMs = flags.timeout ?? READY_TIMEOUT_MS;
+  let obstacles: readonly (string | undefined)[] = [];
+  if (flags.ready === true)
+    obstacles = await Promise.all(
+      endpoints.map((endpoint) => untilReady(endpoint, readyWithinMs, credentials)),
+    );
+  else if (flags.ready !== undefined)
+    obstacles = [await untilMemberReady(flags.ready, { ...settings, timeoutMs: readyWithinMs })];
+  const reports = await askAll(settings);
+  print(flags.json ? JSON.stringify(reports.map(toJson)) : toText(reports));
+  const late = flags.json ? [] : await lateTransactions(reports, settings);
+  if (late.length > 0) print(styled("yellow", lateText(late)));
+  const problems = obstacles.filter((obstacle) => obstacle !== undefined);
+  for (const problem of problems) printError(problem);
+  if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
+}
+
+/** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */
+async function untilReady(
+  endpoint: string,
+  timeoutMs: number,
+  credentials: Credentials,
+): Promise<string | undefined> {
+  try {
+    await withMember(endpoint, timeoutMs, credentials, (member) => member.ready());
+    return undefined;
+  } catch {
+    const reply = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), credentials);
+    const reason =
+      "status" in reply
+        ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(reply.status)}`
+        : describeFailure(reply.error);
+    return `the member at ${endpoint} is not ready: ${reason}`;
+  }
+}
+
+/** Like `untilReady`, for the member with this name behind any endpoint. */
+async function untilMemberReady(id: string, settings: ClientSettings): Promise<string | undefined> {
+  const members = settings.endpoints.map((endpoint) => memberAt(endpoint, settings));
+  try {
+    await Promise.any(members.map((member) => member.ready(id)));
+    return undefined;
+  } catch {
+    return `${id} is not ready: RAFT_TIMEOUT: it has not caught up within ${settings.timeoutMs} ms`;
+  } finally {
+    await Promise.all(members.map((member) => member.close()));
+  }
+}
+
+function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): string {
+  if (waitingFor !== undefined) return waitingFor;
+  return leaderHint === undefined
+    ? "it knows no leader"
+    : `it has applied the log up to ${lastApplied}`;
+}
+
+/** Asks the endpoints, and then the members that have not answered there. Those can be the ones with a problem. */
+async function askAll(settings: ClientSettings): Promise<readonly Report[]> {
+  const { endpoints, timeoutMs, credentials } = settings;
+  const asked = await Promise.all(endpoints.map((each) => ask(each, timeoutMs, credentials)));
+  const answers = asked.filter((each) => "status" in each);
+  const [newest] = answers
+    .map((each) => each.status)
+    .toSorted((a, b) => b.commitIndex - a.commitIndex || b.members.length - a.members.length);
+  if (newest === undefined) return asked;
+
+  const reached = { ...settings, endpoints: answers.map(({ endpoint }) => endpoint) };
+  const missing = newest.members.filter(
+    ({ id }, at, all) =>
+      all.findIndex((each) => each.id === id) === at &&
+      !answers.some((each) => each.status.id === id),
+  );
+  const more = await Promise.all(missing.map((each) => askMember(each, newest, reached)));
+  // A member whose own address is an endpoint keeps the line of that endpoint.
+  const lines = asked.map((each) =>
+    "error" in each ? (more.find(({ endpoint }) => endpoint === each.endpoint) ?? each) : each,
+  );
+  return [...lines, ...more.filter((each) => !lines.includes(each))];
+}
+
+/**
+ * Asks a member of a cluster at its own address and through all endpoints, at the same time. From here, its address may lead nowhere or to
+ * another process, so an answer there that does not fit only counts if there is no other.
+ */
+export async function askMember(
+  { id, address }: Pick<MemberStatus, "id" | "address">,
+  { clusterUid }: RemoteStatus,
+  settings: ClientSettings,
+): Promise<Report> {
+  const own = memberAt(address, settings);
+  const others = settings.endpoints
+    .filter((endpoint) => endpoint !== address)
+    .map((through) => ({ through, member: memberAt(through, settings) }));
+  const direct = own.status().then(
+    (found): Report => ({ endpoint: address, status: found }),
+    (error: unknown): Report => ({ endpoint: address, id, error: error as RaftError }),
+  );
+  const fitting = direct.then((reply) => {
+    if ("status" in reply && reply.status.id === id && reply.status.clusterUid === clusterUid)
+      return reply;
+    throw new Error(`${id} has not answered at its address`);
+  });
+  const relayed = others.map(async ({ through, member }): Promise<Report> => {
+    const found = await member.status(id);
+    // The own address usually works, and the output should not depend on which answer is faster.
+    const first = await Promise.race([
+      fitting.catch(() => undefined),
+      delay(PREFERENCE_MS, undefined),
+    ]);
+    return first ?? { endpoint: address, status: found, through };
+  });
+  try {
+    return await Promise.any([fitting, ...relayed]).catch(() => direct);
+  } finally {
+    await Promise.all([own, ...others.map(({ member }) => member)].map((each) => each.close()));
+  }
+}
+
+/** Asks once without retries, because the status is about this moment. */
+export async function ask(
+  endpoint: string,
+  timeoutMs: number,
+  credentials: Credentials,
+): Promise<Report> {
+  return await withMember(endpoint, timeoutMs, credentials, (member) =>
+    member.status().then(
+      (answer) => ({ endpoint, status: answer }),
+      (error: unknown) => ({ endpoint, error: error as RaftError }),
+    ),
+  );
+}
+
+async function withMember<Result>(
+  endpoint: string,
+  timeoutMs: number,
+  credentials: Credentials,
+  work: (member: MemberClient) => Promise<Result>,
+): Promise<Result> {
+  const member = memberAt(endpoint, { timeoutMs, credentials });
+  try {
+    return await work(member);
+  } finally {
+    await member.close();
+  }
+}
+
+function memberAt(
+  endpoint: string,
+  { timeoutMs, credentials }: Omit<ClientSettings, "endpoints">,
+): MemberClient {
+  return MemberClient.connect(endpoint, { timeoutMs, link: new TcpClientLink(credentials) });
+}
+
+/**
+ * Returns the transactions of two-phase commit that should have finished, oldest first, or none if they cannot be read. Asks the endpoint that
+ * has applied the most, which needs no leader.
+ */
+async function lateTransactions(
+  reports: readonly Report[],
+  { endpoints, timeoutMs, credentials }: ClientSettings,
+): Promise<readonly KvListedTwoPhase[]> {
+  const [latest] = reports
+    .filter((reply) => "status" in reply)
+    .filter((reply) => endpoints.includes(reply.endpoint))
+    .filter((reply) => reply.status.stateMachine === STORE_NAME && reply.status.lastApplied > 0)
+    .toSorted((a, b) => b.status.lastApplied - a.status.lastApplied);
+  if (latest === undefined) return [];
+  const client = connect({
+    endpoints: [latest.endpoint],
+    timeoutMs: Math.min(timeoutMs, LAST_QUESTION_MS),
+    link: new TcpClientLink(credentials),
+  });
+  try {
+    const all = await listTwoPhase(client, { consistency: "local" });
+    return all.filter(({ ageMs }) => ageMs >= LATE_MS);
+  } catch (error) {
+    if (isRaftError(error)) return [];
+    throw error;
+  } finally {
+    await client.close();
+  }
+}
+
+function lateText(late: readonly KvListedTwoPhase[]): string {
+  const sources = visible([...new Set(late.flatMap(({ pending }) => pending))].join(", "));
+  const age = durationOf(late[0]?.ageMs ?? 0);
+  const text =
+    late.length === 1
+      ? `1 decided transaction has been waiting for ${sources} for ${age}`
+      : `${late.length} decided transactions wait for ${sources}, the oldest for ${age}`;
+  return `${text}: see "quorate two-phase"`;
+}
+
+/** Converts the answer to plain data. */
+export function toJson(reply: Report): unknown {
+  const { endpoint } = reply;
+  if ("error" in reply) {
+    const { code } = reply.error;
+    const error = { code, message: withCause(reply.error) };
+    return { endpoint, reachable: false, id: reply.id, error };
+  }
+  const { leaderHint, waitingFor = null, ...rest } = reply.status;
+  const { through } = reply;
+  return { endpoint, reachable: true, through, ...rest, leader: leaderHint ?? null, waitingFor };
+}
+
+const HEADINGS = "MEMBER ADDRESS ROLE TERM LEADER COMMIT APPLIED LOG SNAPSHOT DISK VERSION".split(
+  " ",
+);
+
+function toText(reports: readonly Report[]): string {
+  const lines = table([HEADINGS, ...reports.map(rowOf)]).split("\n");
+  const remarks = reports.flatMap((reply) =>
+    "status" in reply && reply.through !== undefined
+      ? [`${reply.status.id} has answered through ${reply.through}, and not at its own address.`]
+      : [],
+  );
+  const [check] = reports
+    .flatMap((reply) => ("status" in reply && reply.status.verification) || [])
+    .toSorted((a, b) => b.term - a.term || b.number - a.number);
+  const decorated = lines.map((line, at) => decorate(line, reports[at - 1]));
+  return [...decorated, ...remarks, ...remarksOnCheck(check)].join("\n");
+}
+
+function rowOf(reply: Report): readonly string[] {
+  if ("error" in reply) return [reply.id ?? "-", reply.endpoint, "unreachable"];
+  const { id, address, role, currentTerm, leaderHint, commitIndex } = reply.status;
+  const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
+  return [
+    id,
+    address,
+    role,
+    String(currentTerm),
+    leaderHint?.id ?? "none",
+    String(commitIndex),
+    String(lastApplied),
+    lastIndex < firstIndex ? "empty" : `${firstIndex}-${lastIndex}`,
+    snapshotIndex === 0 ? "none" : `at ${snapshotIndex}`,
+    disk === undefined ? "-" : `${sizeOf(disk.usedBytes)}, ${sizeOf(disk.freeBytes)} free`,
+    reply.status.version ?? "-",
+  ];
+}
+
+/** Returns a text such as "8 h ahead". */
+export function clockErrorOf(errorMs: number): string {
+  return `${durationOf(Math.abs(errorMs))} ${errorMs > 0 ? "ahead" : "behind"}`;
+}
+
+function decorate(line: string, reply: Report | undefined): string {
+  if (reply === undefined) return styled("bold", line);
+  if ("error" in reply) return styled("red", `${line} (${describeFailure(reply.error)})`);
+  const { role, waitingFor, space = "ok", disk } = reply.status;
+  if (waitingFor !== undefined) return styled("yellow", `${line} (waits: ${waitingFor})`);
+  const { id, members } = reply.status;
+  const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
+  if (errorMs !== undefined && space === "ok")
+    return styled("yellow", `${line} (its clock is ${clockErrorOf(errorMs)})`);
+  if (space === "low")
+    return styled(
+      "yellow",
+      `${line} (room for only ${sizeOf(Math.max(0, disk?.roomBytes ?? 0))} more)`,
+    );
+  if (space !== "ok") return styled("red", `${line} (no room for new data)`);
+  return role === "leader" ? styled("green", line) : line;
+}
+
+// `quorate report`: collects what a maintainer needs to understand a problem, without keys and values.
+
+export function report(command: Command): void {
+  connecting(command)
+    .description(
+      `Writes what is needed to understand a problem to a file, as JSON: the status of all members, their options and
+versions, and their last changes of the role, the leader and the members. The file has the names and addresses of the members, but
+no keys and no values. The exit code is 1 if no endpoint responds.`,
+    )
+    .argument("<FILE>", "file to write", fileFrom)
+    .addOption(timeoutOption())
+    .option("--force", "replace the file if it exists")
+    .action(write);
+}
+
+/** Writes the file even if no member has answered. */
+async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
+  const settings = clientSettings(flags);
+  const { timeoutMs, credentials } = settings;
+  if (!flags.force) assertAbsent(path);
+
+  const asked = await askAll(settings);
+  const members = await Promise.all(
+    asked.map(async (each) => ({
+      status: toJson(each),
+      diagnostics: await diagnosticsAt(each, timeoutMs, credentials),
+    })),
+  );
+  const late = await lateTransactions(asked, settings);
+  const twoPhase = late[0] && { waiting: late.length, oldestAgeMs: late[0].ageMs };
+  const createdAt = new Date().toISOString();
+  const content = { createdAt, version: version(), runtime: process.version, members, twoPhase };
+  const text = `${JSON.stringify(content, undefined, 2)}\n`;
+  await writeFile(path, text, { mode: PRIVATE_FILE }).catch((error: unknown) => {
+    throw storageFailure(error, "cannot write the report");
+  });
+  print(`Wrote ${path}. It has the names and addresses of the members, but no keys and no values.`);
+  if (asked.every((each) => "error" in each)) throw new Exit(1);
+}
+
+/** Returns what the member says about itself, or why it does not. */
+async function diagnosticsAt(
+  asked: Report,
+  timeoutMs: number,
+  credentials: Credentials,
+): Promise<unknown> {
+  if ("error" in asked) return null;
+  try {
+    // Behind a balancer, a new connection can lead to another member.
+    return await withMember(asked.through ?? asked.endpoint, timeoutMs, credentials, (member) =>
+      member.diagnostics(asked.status.id),
+    );
+  } catch (error) {
+    if (isRaftError(error) && error.code !== "RAFT_FORBIDDEN")
+      return { error: describeFailure(error) };
+    throw error;
+  }
+}

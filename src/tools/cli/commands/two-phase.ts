@@ -1,0 +1,38 @@
+/** `quorate two-phase`: lists the transactions across databases that are decided, but not finished. */
+
+import type { Command } from "commander";
+import { connect } from "../../../index.ts";
+import type { KvListedTwoPhase } from "../../../store/two-phase/index.ts";
+import { asClient } from "../arguments.ts";
+import type { ClientFlags } from "../arguments.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { durationOf, tableWithHeadings } from "../terminal.ts";
+import { listTwoPhase } from "../../../store/two-phase/index.ts";
+import type { KvClient } from "../../../index.ts";
+
+export function twoPhase(command: Command): void {
+  asClient(command)
+    .description(
+      `Lists the transactions of client.twoPhase that are decided, but not yet committed in all of their sources. The oldest
+comes first. Its age is the time since the decision, by the clocks of its coordinator and of this machine.
+
+A transaction is normally listed for milliseconds. If one stays, its rows are locked in the sources that it waits for: start
+these databases, and a process that calls recover() with them. The log of that process says what fails. Do not roll back
+such a change by hand, because other sources may have committed it.`,
+    )
+    .action((flags: ClientFlags) => call(flags, connect, list));
+}
+
+const HEADINGS = ["NAME", "AGE", "WAITS FOR", "COMMITTED", "ID"];
+
+async function list(client: KvClient): Promise<Answer> {
+  const json = await listTwoPhase(client);
+  if (json.length === 0) return { json, text: "All decided transactions are finished." };
+  return { json, text: tableWithHeadings(HEADINGS, json.map(rowOf)) };
+}
+
+function rowOf({ id, name, sources, pending, ageMs }: KvListedTwoPhase): readonly string[] {
+  const committed = sources.filter((source) => !pending.includes(source));
+  return [name, durationOf(ageMs), pending.join(",") || "-", committed.join(",") || "-", id];
+}

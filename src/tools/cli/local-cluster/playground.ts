@@ -1,0 +1,183 @@
+/** Lets the page of `quorate start` kill, pause, cut off and restart the members. */
+
+import { setTimeout as delay } from "node:timers/promises";
+import type { Control, CounterState, MemberAction, Playground } from "../../dashboard/state.ts";
+import { systemClock } from "../../../raft/index.ts";
+import { connect } from "../../../index.ts";
+import type { LocalCluster } from "./cluster.ts";
+import type { KvClient } from "../../../index.ts";
+
+/** The actions that are possible in each state, and the state after them. */
+const NEXT: Readonly<Record<Control, Partial<Record<MemberAction, Control>>>> = {
+  running: { kill: "killed", restart: "running", pause: "paused", "cut-off": "cut-off" },
+  killed: { start: "running" },
+  paused: { resume: "running", kill: "killed" },
+  "cut-off": { reconnect: "running", kill: "killed" },
+  ended: {},
+};
+
+export class LocalPlayground implements Playground {
+  readonly #cluster: LocalCluster;
+  readonly #controls: Map<string, Control>;
+  readonly #counter: PlaygroundCounter;
+  /** Resolves the promises of `mayStart`, by the id of the member. */
+  readonly #starts = new Map<string, () => void>();
+
+  constructor(cluster: LocalCluster) {
+    this.#cluster = cluster;
+    this.#controls = new Map(cluster.ids.map((id) => [id, "running"]));
+    this.#counter = new PlaygroundCounter(cluster.endpoints);
+  }
+
+  get controls(): ReadonlyMap<string, Control> {
+    return this.#controls;
+  }
+
+  get counter(): CounterState | undefined {
+    return this.#counter.state;
+  }
+
+  act(id: string, action: MemberAction): boolean {
+    const next = NEXT[this.#controls.get(id) ?? "ended"][action];
+    if (next === undefined) return false;
+    this.#controls.set(id, next);
+    const member = this.#cluster.member(id);
+    switch (action) {
+      case "kill":
+        void member.kill();
+        break;
+      case "start":
+        this.#starts.get(id)?.();
+        break;
+      case "restart":
+        void member.stop();
+        break;
+      case "pause":
+        member.pause();
+        break;
+      case "resume":
+        member.resume();
+        break;
+      case "cut-off":
+      case "reconnect":
+        member.connectPeers(action === "reconnect");
+        break;
+    }
+    return true;
+  }
+
+  onPages(arePagesOpen: boolean): void {
+    this.#counter.setRunning(arePagesOpen);
+  }
+
+  /** Whether the user has killed this member, so that it must not be restarted yet. */
+  isKilled(id: string): boolean {
+    return this.#controls.get(id) === "killed";
+  }
+
+  /** Resolves when the user starts a killed member, or when `signal` aborts. */
+  async started(id: string, signal: AbortSignal): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#starts.set(id, resolve);
+      signal.addEventListener("abort", () => resolve(), { once: true });
+    });
+    this.#starts.delete(id);
+  }
+
+  /** Notes that a process has ended. `isFinal`: it is not restarted. */
+  onExit(id: string, isFinal: boolean): void {
+    if (isFinal) this.#controls.set(id, "ended");
+    // A new process is neither paused nor cut off.
+    else if (!this.isKilled(id)) this.#controls.set(id, "running");
+  }
+
+  async close(): Promise<void> {
+    await this.#counter.close();
+  }
+}
+
+// Increments a counter while a page of `quorate start` is open, and compares each result with the acknowledged increments before it. So it
+// notices a write that was lost or applied twice, whatever the user does to the members.
+
+const KEY = "playground/counter";
+
+/** Pause between two increments. All members write each of them to their disks. */
+const INTERVAL_MS = 50;
+
+/** Maximum time for one increment. The user can take the majority away for as long. */
+const TIMEOUT_MS = 24 * 60 * 60_000;
+
+export class PlaygroundCounter {
+  readonly #client: KvClient;
+  readonly #closing = new AbortController();
+  #isRunning = false;
+  #loop: Promise<void> | undefined;
+  /** The last acknowledged value, unless the outcome of a later increment is unknown. */
+  #last: number | undefined;
+  #value: number | undefined;
+  #missing = 0;
+  #repeated = 0;
+  #acknowledgedAt = 0;
+  #longestMs = 0;
+
+  constructor(endpoints: readonly string[]) {
+    // The retries are short, so that the measured waits are those of the cluster.
+    this.#client = connect({ endpoints, timeoutMs: TIMEOUT_MS, retryMaxMs: 50 });
+  }
+
+  /** `undefined` until the first acknowledgement. */
+  get state(): CounterState | undefined {
+    if (this.#value === undefined) return undefined;
+    return {
+      key: KEY,
+      value: this.#value,
+      missing: this.#missing,
+      repeated: this.#repeated,
+      waitsMs: this.#isRunning ? systemClock.now() - this.#acknowledgedAt : 0,
+      longestMs: this.#longestMs,
+    };
+  }
+
+  /** Starts the increments, or ends them after the present one. */
+  setRunning(isRunning: boolean): void {
+    this.#isRunning = isRunning;
+    if (isRunning) this.#loop ??= this.#run().finally(() => (this.#loop = undefined));
+  }
+
+  async close(): Promise<void> {
+    this.#isRunning = false;
+    this.#closing.abort();
+    await this.#loop;
+    await this.#client.close();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#closing;
+    this.#acknowledgedAt = systemClock.now();
+    // While no page was open, anything may have written the key.
+    this.#last = undefined;
+    while (this.#isRunning) {
+      try {
+        const { value } = await this.#client.increment(KEY, 1, { signal });
+        this.#onValue(value);
+      } catch {
+        // The increment may have been applied, so the next value proves nothing.
+        this.#last = undefined;
+      }
+      await delay(INTERVAL_MS, undefined, { signal }).catch(() => undefined);
+    }
+  }
+
+  #onValue(value: number | undefined): void {
+    const now = systemClock.now();
+    this.#longestMs = Math.max(this.#longestMs, now - this.#acknowledgedAt);
+    this.#acknowledgedAt = now;
+    if (this.#last !== undefined) {
+      const surplus = (value ?? 0) - this.#last - 1;
+      this.#missing += Math.max(0, -surplus);
+      this.#repeated += Math.max(0, surplus);
+    }
+    this.#last = value;
+    this.#value = value ?? this.#value;
+  }
+}

@@ -1,0 +1,70 @@
+/** Replaces the data in the most recent folder of a lost cluster by that of a new cluster. */
+
+import { Survivor } from "../admin/index.ts";
+import { isRaftError, RaftError } from "../../raft/errors.ts";
+import { STORE_NAME } from "../../index.ts";
+import { fileStorage } from "../../raft/index.ts";
+import { finishReplacement, hasData, replaceData } from "../../store/embed/data-folder.ts";
+import { storeIn } from "../../store/embed/member.ts";
+
+export interface RecoverOptions {
+  /** The members that are left. */
+  readonly folders: readonly MemberFolder[];
+  /** Names of the lost members, or `"all"` if the folders are only copies. */
+  readonly lost: readonly string[] | "all";
+  readonly clusterId: string;
+}
+
+export interface MemberFolder {
+  readonly name: string;
+  readonly path: string;
+}
+
+/**
+ * Replaces the data of the member with the most recent log by that of a new cluster. Yields after every step that a crash can
+ * separate from the next one. Returns the folder of the new cluster. Rejects with `RAFT_RECOVERY_REFUSED`, or with the error of
+ * a storage.
+ */
+export async function* recoverFolders({
+  folders,
+  lost,
+  clusterId,
+}: RecoverOptions): AsyncGenerator<void, MemberFolder> {
+  for (const folder of folders) if (await finishReplacement(folder.path)) return folder;
+  const opened = new Map<Survivor, string>();
+  try {
+    for (const folder of folders) opened.set(await openFolder(folder, clusterId), folder.path);
+    const source = Survivor.mostRecent([...opened.keys()], lost);
+    const path = opened.get(source) as string;
+    yield* replaceData(path, async (place) => {
+      await source.recoverTo(fileStorage(place), storeIn(path).stateMachine);
+      // Its files are moved next.
+      await source.close();
+    });
+    return { name: source.id, path };
+  } finally {
+    for (const survivor of opened.keys()) await survivor.close();
+  }
+}
+
+async function openFolder({ name, path }: MemberFolder, clusterId: string): Promise<Survivor> {
+  if (!hasData(path))
+    throw new RaftError("RAFT_RECOVERY_REFUSED", `${path} contains no data of a member`);
+  try {
+    return await Survivor.open(fileStorage(path), {
+      clusterId,
+      id: name,
+      stateMachine: STORE_NAME,
+    });
+  } catch (error) {
+    if (isRaftError(error, "RAFT_LOCKED")) {
+      const text = `${path} is in use: stop ${name} first`;
+      throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
+    }
+    if (isRaftError(error, "RAFT_WRONG_STATE_MACHINE")) {
+      const text = `${path} is not a folder of the key-value store, which is all that this command can recover: restore a backup instead`;
+      throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
+    }
+    throw error;
+  }
+}

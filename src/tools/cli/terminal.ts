@@ -1,0 +1,97 @@
+/**
+ * The terminal of a command: its output, and signals such as Ctrl-C.
+ *
+ * Applications choose names, keys and values, so all output passes this file, which escapes its control characters. Line breaks and tabs
+ * are only escaped in cells. Call `visible` for a text of an application that is a part of a sentence and is not quoted as JSON.
+ */
+
+import { randomUUID } from "node:crypto";
+import type { EventEmitter } from "node:events";
+import { styleText } from "node:util";
+import { visible } from "../../raft/util/logging.ts";
+
+const ESCAPE = "\u001b";
+
+/** Stands for the escape character in the results of `styled`. No application can guess it. */
+const OWN_ESCAPE = randomUUID();
+
+/** Prints text or JSON to the standard output. */
+export function print(text: string): void {
+  process.stdout.write(`${forTerminal(text)}\n`);
+}
+
+/** Prints to the standard error. */
+export function printError(text: string): void {
+  printLog(`${text}\n`);
+}
+
+/** Prints a line that has its line break to the standard error. */
+export function printLog(line: string): void {
+  process.stderr.write(forTerminal(line));
+}
+
+/** Prints a value. A pipe or a file gets it unchanged. */
+export function printValue(text: string): void {
+  if (process.stdout.isTTY) print(text);
+  else process.stdout.write(`${text}\n`);
+}
+
+/** Replaces the current line of a terminal. */
+export function overwrite(text: string): void {
+  process.stdout.write(`\r${forTerminal(text)}`);
+}
+
+/** Returns a text that this file prints in a style. */
+export function styled(style: "bold" | "green" | "yellow" | "red", text: string): string {
+  return styleText(style, visible(text, "\n\t")).replaceAll(ESCAPE, OWN_ESCAPE);
+}
+
+function forTerminal(text: string): string {
+  return visible(text, "\n\t").replaceAll(OWN_ESCAPE, ESCAPE);
+}
+
+/** Returns a duration in the unit that fits. */
+export function durationOf(ms: number): string {
+  if (ms >= 7_200_000) return `${Math.round(ms / 3_600_000)} h`;
+  return ms < 1000 ? `${ms} ms` : `${Math.round(ms / 1000)} s`;
+}
+
+/** Joins cells with tabs. */
+export function tabbed(...cells: readonly string[]): string {
+  return cells.map((cell) => visible(cell)).join("\t");
+}
+
+/** Aligns rows in columns with two spaces between them. */
+export function table(given: readonly (readonly string[])[]): string {
+  const rows = given.map((row) => row.map((cell) => visible(cell)));
+  const widths = (rows[0] ?? []).map((_, column) =>
+    rows.reduce(
+      (width, row) => Math.max(width, column < row.length - 1 ? (row[column] ?? "").length : 0),
+      0,
+    ),
+  );
+  return rows
+    .map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  "))
+    .map((line) => line.trimEnd())
+    .join("\n");
+}
+
+/** Aligns rows in columns below their headings. */
+export function tableWithHeadings(
+  headings: readonly string[],
+  rows: readonly (readonly string[])[],
+): string {
+  const [first = "", ...lines] = table([headings, ...rows]).split("\n");
+  return [styled("bold", first), ...lines].join("\n");
+}
+
+/**
+ * Aborts at the first of these events of this process. Further ones are ignored, because a terminal and npm can both deliver
+ * the same Ctrl-C.
+ */
+export function abortOn(...events: readonly (NodeJS.Signals | "disconnect")[]): AbortSignal {
+  const controller = new AbortController();
+  const emitter: EventEmitter = process;
+  for (const event of events) emitter.on(event, () => controller.abort());
+  return controller.signal;
+}
