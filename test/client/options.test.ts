@@ -4,7 +4,8 @@
  */
 
 import { describe, expect, test } from "vitest";
-import { KvClient } from "../../src/store/client/client.ts";
+import { connect } from "../../src/index.ts";
+import type { KvClient } from "../../src/index.ts";
 import type { ClientOptions } from "../../src/raft/client/options.ts";
 import { FakeCluster } from "../kv/support/fake-cluster.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -13,7 +14,7 @@ function connectWith(changes: object): { client: KvClient; cluster: FakeCluster 
   const clock = new ManualClock();
   const cluster = new FakeCluster(clock);
   const endpoints = ["n1:1", "n2:1", "n3:1"];
-  return { cluster, client: KvClient.connect({ endpoints, link: cluster, clock, ...changes }) };
+  return { cluster, client: connect({ endpoints, link: cluster, clock, ...changes }) };
 }
 
 /** Invalid options, and texts that the error must contain. */
@@ -45,26 +46,26 @@ const REFUSED: readonly (readonly [changes: object, ...mentions: string[]])[] = 
   [{ deadline: 500 }, "deadline is not an option: there are endpoints, link"],
 ];
 
-describe("invalid options of KvClient.connect", () => {
+describe("invalid options of connect", () => {
   test.each(
     REFUSED.map(([changes, ...mentions]) => [mentions.join(", "), changes, mentions] as const),
   )("the error for invalid options contains: %s", (_, changes, mentions) => {
-    const connect = (): unknown => connectWith(changes);
-    expect(connect).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
-    for (const mention of mentions) expect(connect).toThrow(mention);
+    const call = (): unknown => connectWith(changes);
+    expect(call).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
+    for (const mention of mentions) expect(call).toThrow(mention);
   });
 
-  test("KvClient.connect accepts an address, several ones separated by commas, or a list", async () => {
+  test("connect accepts an address, several ones separated by commas, or a list", async () => {
     const text = "127.0.0.1:1, 127.0.0.1:2";
     for (const endpoints of ["127.0.0.1:1", text, ["127.0.0.1:1", "127.0.0.1:2"]]) {
-      await expect(KvClient.connect(endpoints).close()).resolves.toBeUndefined();
+      await expect(connect(endpoints).close()).resolves.toBeUndefined();
     }
   });
 
-  test("KvClient.connect throws if the options are missing, empty or no address", () => {
+  test("connect throws if the options are missing, empty or no address", () => {
     for (const options of [undefined, null, "n1", "", [], {}, 7000]) {
-      const connect = (): unknown => KvClient.connect(options as ClientOptions);
-      expect(connect).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
+      const call = (): unknown => connect(options as ClientOptions);
+      expect(call).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
     }
   });
 

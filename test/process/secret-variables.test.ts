@@ -81,3 +81,16 @@ test("a QUORATE_SECRET_FILE that cannot be read is refused without its value, un
   expect(() => new TcpClientLink({ secret })).not.toThrow();
   expect(() => new TcpClientLink({ tls: certificate("client") })).not.toThrow();
 });
+
+test("a client with a link of its own, and a command with --secret-file, do not read QUORATE_SECRET_FILE", async () => {
+  const path = await setFile(secret);
+  vi.stubEnv("QUORATE_SECRET_FILE", `${path}.missing`);
+  const endpoints = ["127.0.0.1:1"];
+  const flags = ["--endpoints", ...endpoints, "--secret-file", path, "--timeout", "100"];
+
+  const { stderr } = await quorate("kv", "get", "k", ...flags);
+
+  expect(stderr).not.toContain("QUORATE_SECRET_FILE");
+  expect(stderr).toContain("127.0.0.1:1");
+  await connect({ endpoints, link: new TcpClientLink({ secret }) }).close();
+});

@@ -147,12 +147,12 @@ export function connect(options: string | readonly string[] | ConnectOptions): C
   const { secret, tls, clusterId, ...rest } = (isShort ? { endpoints } : options) as ConnectOptions;
   if (rest.link !== undefined && (secret ?? tls ?? clusterId) !== undefined)
     throwIfInvalid(["link excludes secret, tls and clusterId"]);
-  const link = new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
-  return Object.assign(KvClient.connect({ ...rest, link: rest.link ?? link }), {
+  const link = rest.link ?? new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
+  return Object.assign(KvClient.connect({ ...rest, link }), {
     setCredentials: (changes: Credentials) =>
       new Promise<void>((resolve) => {
-        if (rest.link !== undefined) throwIfInvalid([OWN_LINK]);
-        resolve(link.setCredentials(changes));
+        if (link === rest.link) throwIfInvalid([OWN_LINK]);
+        resolve((link as TcpClientLink).setCredentials(changes));
       }),
   });
 }
