@@ -23,8 +23,9 @@ function removeUnused({ converter, serializer }) {
       for (const [, id] of JSON.stringify(serializer.toObject(each)).matchAll(/"target":(\d+)/g))
         used.add(project.getReflectionById(Number(id)));
     for (const module of modules) {
-      const unused = module.children.filter((each) => !used.has(each));
-      for (const each of unused.length < module.children.length ? unused : [module])
+      const { children = [] } = module;
+      const unused = children.filter((each) => !used.has(each));
+      for (const each of unused.length < children.length ? unused : [module])
         project.removeReflection(each);
     }
   };
