@@ -17,7 +17,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { clientsOf } from "../../bench/quorate/build.ts";
+import { clientsOf, commandOf } from "../../bench/quorate/build.ts";
 import { LocalCluster } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../src/raft/errors.ts";
 import { serveHttp } from "../../src/store/http/index.ts";
@@ -63,7 +63,7 @@ let oldProgram = "";
 beforeAll(async () => {
   const folder = await mkdtemp(join(tmpdir(), "quorate-test-"));
   checkout = resolve(process.env["BUILD"] ?? (await build(folder)));
-  oldProgram = join(checkout, "dist/src/cli/main.js");
+  oldProgram = commandOf({ name: "other build", folder: checkout });
   return () => rm(folder, { recursive: true });
 }, TIMEOUT_MS);
 
