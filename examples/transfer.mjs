@@ -20,12 +20,12 @@ const [, , cents] = process.argv;
 if (cents === undefined) process.once("SIGINT", () => db.close());
 else try {
   const { pending } = await transfers.run(async (tx) => {
-    await tx.prepare("east", async (db) => {
-      const { rowCount } = await db.query(ADD, [-Number(cents), "ann"]);
+    await tx.prepare("east", async (sql) => {
+      const { rowCount } = await sql.query(ADD, [-Number(cents), "ann"]);
       if (rowCount !== 1) throw new Error("ann has no account");
     });
-    await tx.prepare("west", async (db) => {
-      const { rowCount } = await db.query(ADD, [Number(cents), "bob"]);
+    await tx.prepare("west", async (sql) => {
+      const { rowCount } = await sql.query(ADD, [Number(cents), "bob"]);
       if (rowCount !== 1) throw new Error("bob has no account");
     });
     tx.increment("transfers");                                   // takes effect together with the decision

@@ -80,8 +80,8 @@ interface Shared {
  * const orders = twoPhase(db, "orders", { accounts: postgresSource(pool1), stock: postgresSource(pool2) });
  * void orders.recover({ signal: shutdown });              // in every process
  * await orders.run(async (tx) => {
- *   await tx.prepare("accounts", (db) => db.query("update accounts set cents = cents - 500 where id = 7"));
- *   await tx.prepare("stock", (db) => db.query("update stock set count = count - 1 where id = 3"));
+ *   await tx.prepare("accounts", (sql) => sql.query("update accounts set cents = cents - 500 where id = 7"));
+ *   await tx.prepare("stock", (sql) => sql.query("update stock set count = count - 1 where id = 3"));
  * });
  * ```
  *

@@ -45,7 +45,7 @@ const OBJECT_IN_WRONG_STATE = "55000";
 const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
 
 /**
- * Returns a source for `client.twoPhase` that uses a `Pool` of the package `pg`. Throws `RAFT_INVALID_OPTION`.
+ * Returns a source for `twoPhase` that uses a `Pool` of the package `pg`. Throws `RAFT_INVALID_OPTION`.
  *
  * The server needs `max_prepared_transactions` above 0. All processes must connect to the primary, as the same user.
  *
