@@ -3,7 +3,7 @@
  * plain MessagePack, which any implementation can read.
  */
 
-// The main entry point would load native code, which bundlers cannot carry. It only speeds up long texts.
+// The main entry point would load native code, which bundlers cannot carry. That code only speeds up long texts.
 import { Packr } from "msgpackr/pack";
 import { RaftError } from "../errors.ts";
 import { isObject } from "../util/check-options.ts";
