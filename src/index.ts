@@ -22,6 +22,7 @@ export type {
   EnqueueOptions,
   KvDeadLetter,
   KvDeletedDeadLetters,
+  KvEmptied,
   KvQueue,
   KvQueueStatus,
   KvTopic,
@@ -30,7 +31,6 @@ export type {
   RescheduleOptions,
   WorkOptions,
 } from "./store/client/jobs/queue.ts";
-export type { KvEmptied } from "./store/client/jobs/queue.ts";
 export { saga } from "./store/client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
 export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";

@@ -3,7 +3,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { BackupSender } from "../../src/raft/server/backup-sender.ts";
 import { MemberClient } from "../../src/raft/client/index.ts";
-import { serveClient } from "../../src/raft/server/server.ts";
+import { ClientServer } from "../../src/raft/server/server.ts";
 import type { CapturedState } from "../../src/raft/interfaces/state-machine.ts";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
@@ -20,7 +20,7 @@ beforeEach(async () => {
     node: {
       snapshot: { everyEntries: 10, keepEntries: 2 },
       onClient: (host, connection) =>
-        serveClient(host, connection, {
+        new ClientServer(host, connection, {
           clock: cluster.clock,
           parseQuery: () => undefined,
           toPlain: (value: unknown) => value,

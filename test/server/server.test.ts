@@ -3,7 +3,7 @@ import { silentLogger } from "../../src/raft/util/logging.ts";
 import { RaftError } from "../../src/raft/errors.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
-import { serveClient } from "../../src/raft/server/server.ts";
+import { ClientServer } from "../../src/raft/server/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../src/raft/server/server.ts";
 import { MAX_WAITING, decodeResponses } from "../../src/raft/protocol/responses.ts";
 import type { MembersChanged } from "../../src/raft/interfaces/members.ts";
@@ -76,7 +76,7 @@ class World {
       capture: () => Promise.reject(new Error("not asked")),
       diagnostics: () => ({}),
     };
-    this.handler = serveClient(this.host, this.connection, {
+    this.handler = new ClientServer(this.host, this.connection, {
       clock: this.clock,
       parseQuery,
       toPlain: unchanged,
@@ -90,7 +90,7 @@ class World {
   connect(): FakeConnection {
     const connection = new FakeConnection(this.clock, "other");
     const options = { clock: this.clock, parseQuery, toPlain: unchanged, answerToPlain: unchanged };
-    connection.join(undefined, serveClient(this.host, connection, options));
+    connection.join(undefined, new ClientServer(this.host, connection, options));
     return connection;
   }
 
@@ -580,7 +580,7 @@ describe("members", () => {
     const { clock } = world;
     const options = { clock, parseQuery, toPlain: unchanged, answerToPlain: unchanged };
     for (let count = 0; count < 20; count += 1)
-      serveClient(world.host, new FakeConnection(world.clock, "client"), options);
+      void new ClientServer(world.host, new FakeConnection(world.clock, "client"), options);
     expect(world.listeners).toHaveLength(1);
   });
 

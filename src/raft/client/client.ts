@@ -83,6 +83,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * first call; use `waitForLeader` to wait for the cluster. Throws `RAFT_INVALID_OPTION`.
    */
   static connect<Machine extends StateMachine = StateMachine>(
+    this: void,
     options: ConnectOptions,
   ): RaftClient<Machine> {
     return new RaftClient(new Calls(options));

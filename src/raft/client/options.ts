@@ -155,7 +155,8 @@ export function clientSettingsOf(
   moreRules: Rules,
   fixedName?: string,
 ): ClientSettings {
-  const options = withEndpoints(typeof given === "string" ? given.split(/\s*,\s*/) : given);
+  const parsed = typeof given === "string" ? given.split(/\s*,\s*/) : given;
+  const options: ClientOptions = isList(parsed) ? { endpoints: parsed } : parsed;
   const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
   checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);
   const { endpoints, link, stateMachine = fixedName } = options;
@@ -166,10 +167,6 @@ export function clientSettingsOf(
     stateMachine,
     link: link ?? new TcpClientLink({ clock: settings.clock }),
   };
-}
-
-function withEndpoints(given: readonly string[] | ClientOptions): ClientOptions {
-  return isList(given) ? { endpoints: given } : given;
 }
 
 /** `Array.isArray` does not recognize readonly lists. */

@@ -36,7 +36,7 @@ import { version } from "../util/version.ts";
 import { TrafficMeter } from "./traffic-meter.ts";
 import type { Traffic } from "../protocol/status.ts";
 
-/** The methods of a node that `serveClient` needs. */
+/** The methods of a node that `ClientServer` needs. */
 export interface ClientHost<Query, Result = unknown, Answer = unknown> extends MemberHost {
   /** @internal */
   readonly logger: Logger;
@@ -95,7 +95,7 @@ export interface Rewriter {
   add(command: ClientCommand): void;
 }
 
-/** Options for `serveClient`. */
+/** Options for `ClientServer`. */
 export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> {
   readonly clock: Clock;
   /** Checks and converts the query of a client. If it throws a `RaftError`, the client receives that error. */
@@ -186,16 +186,10 @@ interface SharedState {
 
 const sharedStates = new WeakMap<object, SharedState>();
 
-/** Creates the handler of a new client connection, which uses the protocol of `protocol/responses.ts`. `withClients` has checked the options. */
-export function serveClient<Query, Result, Answer>(
-  host: ClientHost<Query, Result, Answer>,
-  connection: Connection,
-  options: ClientServerOptions<Query, Result, Answer>,
-): ConnectionHandler {
-  return new ClientServer(host, connection, options);
-}
-
-class ClientServer<Query, Result, Answer> implements ConnectionHandler, CompletionHandler<Result> {
+/** The handler of a client connection, which uses the protocol of `protocol/responses.ts`. `withClients` has checked the options. */
+export class ClientServer<Query, Result, Answer>
+  implements ConnectionHandler, CompletionHandler<Result>
+{
   readonly #host: ClientHost<Query, Result, Answer>;
   readonly #connection: Connection;
   readonly #options: ClientServerOptions<Query, Result, Answer>;

@@ -16,7 +16,7 @@ import {
   throwIfInvalid,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { serveClient } from "./server.ts";
+import { ClientServer } from "./server.ts";
 import type { ClientHost, ClientServerOptions } from "./server.ts";
 import { sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
@@ -163,6 +163,6 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
-    onClient: (host, connection) => serveClient(host, connection, serverFor(host)),
+    onClient: (host, connection) => new ClientServer(host, connection, serverFor(host)),
   });
 }

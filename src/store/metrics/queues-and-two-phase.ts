@@ -17,17 +17,13 @@ const MAX_QUEUES = 1000;
 
 const STATES = ["waiting", "delayed", "running", "dead"] as const;
 
-const sharedQueues = sharedAtLeader(readQueueMetrics);
-
 /**
  * Returns the numbers of jobs of up to 1000 queues in the text format of Prometheus. Append them to `Metrics.text()`. `member` must run
  * `kvStore`. Only the leader reports them, so that a sum over all members counts each job once. Rejects like `RaftNode.read`.
  *
  * If calls take more than a twentieth of the member's time, they get an earlier result, for at most 5 seconds.
  */
-export function queueMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
-  return sharedQueues(member);
-}
+export const queueMetrics: MetricsReader = sharedAtLeader(readQueueMetrics);
 
 export async function readQueueMetrics(member: StoreMember): Promise<string> {
   const query = { type: "queues", after: undefined, limit: MAX_QUEUES } as const;
@@ -55,16 +51,12 @@ const MAX_TRANSACTIONS = 10_000;
 const MAX_BYTES = 8 * 2 ** 20;
 const MAX_SOURCES = 1000;
 
-const sharedTwoPhase = sharedAtLeader(readTwoPhaseMetrics);
-
 /**
  * Returns the number of transactions of `twoPhase` that are decided but not finished, up to 10,000, and the sources that they wait for. The
  * result has the text format of Prometheus: append it to `Metrics.text()`. `member` must run `kvStore`. Only the leader reports them. Rejects
  * like `RaftNode.read`. Frequent calls share their results, like those of `queueMetrics`.
  */
-export function twoPhaseMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
-  return sharedTwoPhase(member);
-}
+export const twoPhaseMetrics: MetricsReader = sharedAtLeader(readTwoPhaseMetrics);
 
 export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> {
   let bytes = 0;
@@ -104,10 +96,10 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
 
 type StoreMember = Pick<RaftNode, "status" | "read">;
 
-type Read = (member: StoreMember) => Promise<string>;
+type MetricsReader = (member: StoreMember) => Promise<string>;
 
 /** Returns a function that calls `read` through `sharedWork` if the member leads, and otherwise resolves with the empty text. */
-function sharedAtLeader(read: Read): Read {
+function sharedAtLeader(read: MetricsReader): MetricsReader {
   const byMember = new WeakMap<StoreMember, () => Promise<string>>();
   return async (member) => {
     if (member.status().role !== "leader") return "";

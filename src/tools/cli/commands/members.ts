@@ -37,7 +37,7 @@ passed, the exit code is 3 and the change continues. To wait for it, repeat the 
     .action((flags) =>
       call(
         flags,
-        connect,
+        RaftClient.connect,
         (client) => list(client, flags),
         () => undefined,
       ),
@@ -45,7 +45,7 @@ passed, the exit code is 3 and the change continues. To wait for it, repeat the 
   const change = (work: (client: RaftClient) => Promise<Done>): Promise<void> =>
     call(
       { timeout: CHANGE_TIMEOUT_MS, ...parent.opts() },
-      connect,
+      RaftClient.connect,
       (client) => work(client).then(answerOf),
       explainTimeout,
     );
@@ -71,10 +71,6 @@ passed, the exit code is 3 and the change continues. To wait for it, repeat the 
     .command("cancel")
     .description("cancel the change in progress")
     .action(() => change(cancel));
-}
-
-function connect(options: Parameters<typeof RaftClient.connect>[0]): RaftClient {
-  return RaftClient.connect(options);
 }
 
 function answerOf({ index, text, members: now }: Done): Answer {

@@ -22,7 +22,7 @@ members that differ, with the tables and ranges of keys. A member that differs f
 clients. The exit code is 0 only if all members were checked and are equal.`,
     )
     .action((flags) =>
-      call(flags, connect, async (client) => {
+      call(flags, RaftClient.connect, async (client) => {
         const result = await client.verify({ timeoutMs: flags.timeout });
         const text = [textOf(result), ...adviceOn(result)].join("\n");
         return { json: result, text, exitCode: isClean(result) ? 0 : 1 };
@@ -49,15 +49,11 @@ The majority can be the side that is wrong. So without --yes, the command only s
     .action((id, flags) =>
       call(
         flags,
-        connect,
+        RaftClient.connect,
         (client) => heal(client, id, flags),
         () => undefined,
       ),
     );
-}
-
-function connect(options: Parameters<typeof RaftClient.connect>[0]): RaftClient {
-  return RaftClient.connect(options);
 }
 
 async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise<Answer> {
