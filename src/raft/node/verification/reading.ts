@@ -14,7 +14,7 @@ import { ChecksumBuilder } from "./checksum.ts";
 const TURN_MS = 4;
 
 /** While commands are being applied, the computation rests this many times as long as it has worked. */
-const REST = 12;
+const REST = 9;
 
 /** The problem of a member that has applied later commands before it got the request. */
 export const MISSED = "it had passed the log index of the check";
