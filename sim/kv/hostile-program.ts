@@ -192,7 +192,9 @@ function judged(caller: Caller, body: RequestBody, reply: Reply): Step {
   if (reply.type !== "failed")
     return isForbidden(caller, body) ? broken("S53", `${what}, and is not refused`) : says(what);
   const { code, message } = reply.error;
-  if (UNCLEAR.includes(code)) return broken("L16", `${what}, and gets ${code}: ${message}`);
+  // A member stops if its disk fails, whatever the request is.
+  if (UNCLEAR.includes(code) && !message.endsWith(": injected"))
+    return broken("L16", `${what}, and gets ${code}: ${message}`);
   return says(`${what}, and gets ${code}`);
 }
 
