@@ -7,6 +7,7 @@
 import type { StoredValue } from "../../src/store/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { partsOf } from "./decoded-commands.ts";
+import { checkEdits, isEdit } from "./edits.ts";
 import { indexIn } from "./exactly-once.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
@@ -50,6 +51,7 @@ export class JobChecks {
     const bookings = last?.step?.bookings;
     if (bookings === undefined) return;
     checkReminders(this.#ghost, this.#machines);
+    checkEdits(this.#ghost, this.#machines);
     const jobs = this.#added();
     for (const job of jobs) this.#checkEnd(job, bookings);
     for (const key of new Set(jobs.flatMap((job) => job.key ?? []))) {
@@ -87,7 +89,12 @@ export class JobChecks {
     for (let index = 1; index <= model.lastIndex; index += 1) {
       if (indexIn(this.#machines.resultAt(index)) !== index) continue;
       for (const part of partsOf(readings.at(index)?.command))
-        if (part.type === "enqueue" && part.queue === QUEUE && !isReminder(part.id))
+        if (
+          part.type === "enqueue" &&
+          part.queue === QUEUE &&
+          !isReminder(part.id) &&
+          !isEdit(part.id)
+        )
           jobs.push({ ...(JSON.parse(part.data) as JobData), id: part.id });
     }
     return jobs;

@@ -59,7 +59,6 @@ export class StoreModel {
   readonly locks: NaiveLocks;
   readonly jobs: NaiveJobs;
   readonly schedules: NaiveSchedules;
-  formatVersion = 1;
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
   /** The sender of the current command. */
@@ -77,6 +76,10 @@ export class StoreModel {
     this.locks = locks;
     this.jobs = jobs;
     this.schedules = schedules;
+  }
+
+  get formatVersion(): number {
+    return this.jobs.formatVersion;
   }
 
   get keys(): readonly string[] {
@@ -100,7 +103,6 @@ export class StoreModel {
     const versions = new Map([...this.#versions].map(([key, all]) => [key, all.slice(-1)]));
     const parts = [this.locks.clone(), this.jobs.clone(), this.schedules.clone()] as const;
     const copy = new StoreModel(versions, new Map(this.ends), ...parts);
-    copy.formatVersion = this.formatVersion;
     copy.origin = this.origin;
     return copy;
   }
@@ -151,7 +153,7 @@ export class StoreModel {
     switch (command.type) {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
-        this.formatVersion = command.version;
+        this.jobs.raiseFormat(command.version);
         return OK;
       case "tick":
         return OK;

@@ -7,6 +7,7 @@ import type { JobHandler, KvJob } from "../../src/store/client/jobs/attempt.ts";
 import { saga } from "../../src/store/client/jobs/saga.ts";
 import type { SagaStep } from "../../src/store/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
+import { edit, editHandler, isEdit } from "./edits.ts";
 import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
@@ -62,6 +63,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
   const ended = working.catch(() => undefined);
   void remind(process, stopping.signal);
+  void edit(process, stopping.signal);
   await pause(clock, rng.between(500, 2 * LEASE_TTL_MS), ending);
   if (rng.chance(400_000)) {
     kill();
@@ -155,6 +157,7 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
   return async (job, tx) => {
     const { id, attempt, data } = job;
     if (isReminder(id)) return reminderHandler(rng)(job, tx);
+    if (isEdit(id)) return editHandler({ clock })(job, tx);
     const noteClaim = (verb: string): void => {
       note({ ...says(`${verb} ${id} (attempt ${attempt})`), job: { id, attempt } });
       if (liveLeases().length === 0)

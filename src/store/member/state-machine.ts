@@ -173,7 +173,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#overdueReads = new OverdueReads(this.#expiries, this.#scans, clock);
     this.#jobs = new Jobs(
       this.#tables,
-      { deadlines: this.#deadlines, leases: this.#leases },
+      { deadlines: this.#deadlines, leases: this.#leases, format: this.#format },
       {
         onChange: (key, worker) => {
           notifier.notify(key);

@@ -41,3 +41,16 @@ export function removeFrom(
   if (next === undefined) list.last = previous;
   else relink(next, "previous", previous);
 }
+
+/** Gives the place of a record to another one. The caller must save the links in that record. */
+export function replaceIn(
+  list: LinkedList,
+  [former, key]: readonly [string, string],
+  { previous, next }: Readonly<Links>,
+  relink: Relink,
+): void {
+  if (list.first === former) list.first = key;
+  else if (previous !== undefined) relink(previous, "next", key);
+  if (next === undefined) list.last = key;
+  else relink(next, "previous", key);
+}

@@ -56,7 +56,14 @@ const action = fc.oneof(
   { weight: 1, arbitrary: publish },
   {
     weight: 3,
-    arbitrary: fc.record({ type: of("enqueue"), queue, id, data, at: fc.constantFrom(1, 2, 9) }),
+    arbitrary: fc.record({
+      type: of("enqueue"),
+      queue,
+      id,
+      data,
+      key: option(of("k")),
+      at: fc.constantFrom(1, 2, 9),
+    }),
   },
   {
     weight: 3,
@@ -78,6 +85,7 @@ const action = fc.oneof(
     }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("leave"), at }) },
+  { weight: 1, arbitrary: fc.record({ type: of("format"), version: fc.constant<number>(2) }) },
   { weight: 2, arbitrary: fc.record({ type: of("attendance"), at, awayAfter: option(fc.nat(3)) }) },
   {
     weight: 16,
@@ -354,9 +362,11 @@ test("queues have the same jobs, claims and dead letters as arrays that are sear
   await fc.assert(
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),
+      fc.constantFrom(1, 2, 2),
       history,
-      async (concurrency, actions) => {
+      async (concurrency, version, actions) => {
         const run = new Run();
+        await run.step({ type: "format", version });
         await run.start(concurrency);
         for (const each of actions)
           for (const [actual, expected] of await run.step(each))

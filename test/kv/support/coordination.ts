@@ -27,6 +27,7 @@ export class Coordination {
   time = 0;
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
+  readonly format: { version: number } = { version: 1 };
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly locks: Locks;

@@ -37,6 +37,13 @@ export class QueueStore {
     this.store.machine.onLeading(1);
   }
 
+  /** Returns a store with format version 2. */
+  static async current(tables?: Tables): Promise<QueueStore> {
+    const store = new QueueStore(tables);
+    await store.store.apply({ type: "format", version: 2 });
+    return store;
+  }
+
   get index(): number {
     return this.store.index;
   }

@@ -1,14 +1,20 @@
 /** The jobs of all queues that do not run: they are delayed, wait for another job with the same key, or can start. */
 
 import type { Deadline, Deadlines } from "../deadlines.ts";
-import { appendTo, removeFrom } from "../linked-records.ts";
-import type { Relink } from "../linked-records.ts";
+import { appendTo, removeFrom, replaceIn } from "../linked-records.ts";
+import type { Links, Relink } from "../linked-records.ts";
 import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
-import type { Job, JobRecords, Queue, Successor } from "./records.ts";
+import type { DueTime, Job, JobContent, JobRecords, Queue, Successor } from "./records.ts";
 
 /** Number of digits of every safe integer, with leading zeros. */
 const ORDER_DIGITS = 16;
+
+/** In the line of a key and in a deadline, this prefix names the successor of a job. No name of a queue contains it. */
+const SUCCESSOR = "\0";
+
+/** The new content and time of a job. */
+type Change = JobContent & DueTime;
 
 export class Backlog {
   readonly #records: JobRecords;
@@ -36,11 +42,15 @@ export class Backlog {
 
   /** Adds the job of a deadline that has passed. Returns its queue. */
   addDue(deadlineId: string, time: number): Queue {
-    const jobKey = deadlineId.slice(ORDER_DIGITS + 1);
+    const name = deadlineId.slice(ORDER_DIGITS + 1);
+    const jobKey = successorIn(name) ?? name;
     const job = this.#records.jobs.linked(jobKey);
     const queue = this.#records.queues.linked(job.queue);
-    queue.delayed -= 1;
-    this.add(queue, jobKey, job, time);
+    if (name === jobKey) {
+      queue.delayed -= 1;
+      this.add(queue, jobKey, job, time);
+    } else this.#records.successors.linked(jobKey).place = "due";
+    if (job.hasSuccessor) this.#lineUpSuccessor(jobKey);
     return queue;
   }
 
@@ -51,15 +61,9 @@ export class Backlog {
     job.worker = undefined;
     job.at = undefined;
     if (job.key !== undefined && !job.holdsKey) {
-      const key = keyOfJob(job.queue, job.key);
-      const blocked = this.#records.keys.open(key);
-      if (blocked !== undefined) {
-        job.state = "blocked";
-        Object.assign(job, appendTo(blocked, jobKey, this.#relink));
-        return;
-      }
-      this.#records.keys.add(key, { first: undefined, last: undefined });
-      job.holdsKey = true;
+      job.holdsKey = this.#lineUp(keyOfJob(job.queue, job.key), jobKey, job);
+      job.state = "blocked";
+      if (!job.holdsKey) return;
     }
     this.#ready.add(queue, jobKey, job);
   }
@@ -89,7 +93,7 @@ export class Backlog {
    * Gives another content and time to a job that does not run. A job that stays due keeps its place if it stays in the same list. A job that
    * is postponed gives up its key, unless it is a saga that has begun.
    */
-  change(queue: Queue, jobKey: string, { dueAt, at, ...content }: Successor, time: number): void {
+  change(queue: Queue, jobKey: string, { dueAt, at, ...content }: Change, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
     const isDue = at === undefined && dueAt <= time;
     const keepsKey = content.key === job.key && (isDue || job.progress !== undefined);
@@ -103,30 +107,111 @@ export class Backlog {
     else this.delay(queue, jobKey, job, dueAt);
   }
 
+  /** Gives a content and a time to a successor, and a place in the line of its key. If it stays due and has the same key, it keeps its place. */
+  placeSuccessor(queue: Queue, jobKey: string, change: Change, time: number): void {
+    const successor = this.#records.successors.linked(jobKey);
+    const isDue = change.at === undefined && change.dueAt <= time;
+    const keepsPlace = isDue && change.key === successor.key && isInLine(successor);
+    if (!keepsPlace) this.removeSuccessor(queue, jobKey, successor);
+    Object.assign(successor, change);
+    if (keepsPlace || successor.key === undefined) return;
+    successor.place = isDue ? "due" : "delayed";
+    if (isDue) return this.#lineUpSuccessor(jobKey);
+    successor.order = queue.order += 1;
+    this.#deadlinesOf(successor).add(deadlineOfSuccessor(jobKey, successor));
+  }
+
+  /** Takes away the place of a successor. */
+  removeSuccessor(queue: Queue, jobKey: string, successor: Successor): void {
+    const { place, key = "", previous, next } = successor;
+    if (place === undefined) return;
+    successor.place = undefined;
+    if (place === "delayed")
+      this.#deadlinesOf(successor).delete(deadlineOfSuccessor(jobKey, successor));
+    if (place === "holding") this.releaseKey(queue, { holdsKey: true, key });
+    if (place !== "blocked") return;
+    const blocked = this.#records.keys.linked(keyOfJob(queue.name, key));
+    removeFrom(blocked, SUCCESSOR + jobKey, { previous, next }, this.#relink);
+  }
+
+  /** Adds the job that a successor has become, at the place that the successor had in the line of its key. */
+  addInPlace(queue: Queue, jobKey: string, job: Job, successor: Successor, time: number): void {
+    const { place, key = "", previous, next } = successor;
+    job.holdsKey = place === "holding";
+    if (job.holdsKey) return this.add(queue, jobKey, job, time);
+    queue.waiting += 1;
+    Object.assign(job, { state: "blocked", time, at: undefined, previous, next });
+    const blocked = this.#records.keys.linked(keyOfJob(queue.name, key));
+    replaceIn(blocked, [SUCCESSOR + jobKey, jobKey], job, this.#relink);
+  }
+
   /** Makes a job that has ended give its key to the next job that waits for it. */
-  releaseKey(queue: Queue, { holdsKey, key: name = "" }: Readonly<Job>): void {
+  releaseKey(queue: Queue, { holdsKey, key: name = "" }: Pick<Job, "holdsKey" | "key">): void {
     if (!holdsKey) return;
     const key = keyOfJob(queue.name, name);
     const blocked = this.#records.keys.linked(key);
     const next = blocked.first;
     if (next === undefined) return this.#records.keys.delete(key);
-    const job = this.#records.jobs.linked(next);
-    removeFrom(blocked, next, job, this.#relink);
-    job.holdsKey = true;
-    this.#ready.add(queue, next, job);
+    const entry = this.#entryOf(next);
+    removeFrom(blocked, next, { previous: undefined, next: entry.next }, this.#relink);
+    if (!("state" in entry)) return void (entry.place = "holding");
+    entry.holdsKey = true;
+    this.#ready.add(queue, next, entry);
   }
 
-  #deadlinesOf({ at }: Job): Deadlines {
+  /** Adds a successor to the line of its key if it is due. */
+  #lineUpSuccessor(jobKey: string): void {
+    const job = this.#records.jobs.read(jobKey);
+    // If the successor came before this job in a line, each would wait for the other.
+    if (job.state === "delayed" && job.key !== undefined && !job.holdsKey) return;
+    const successor = this.#records.successors.linked(jobKey);
+    if (successor.place !== "due") return;
+    const key = keyOfJob(job.queue, successor.key ?? "");
+    successor.place = this.#lineUp(key, SUCCESSOR + jobKey, successor) ? "holding" : "blocked";
+  }
+
+  /** Takes a key and returns true if it is free. Otherwise adds a job or a successor at the end of its line. */
+  #lineUp(key: string, name: string, entry: Partial<Links>): boolean {
+    const blocked = this.#records.keys.open(key);
+    if (blocked === undefined) this.#records.keys.add(key, { first: undefined, last: undefined });
+    else Object.assign(entry, appendTo(blocked, name, this.#relink));
+    return blocked === undefined;
+  }
+
+  #entryOf(name: string): Job | Successor {
+    const { jobs, successors } = this.#records;
+    const jobKey = successorIn(name);
+    return jobKey === undefined ? jobs.linked(name) : successors.linked(jobKey);
+  }
+
+  #deadlinesOf({ at }: Pick<Job, "at">): Deadlines {
     return at === undefined ? this.#deadlines : this.#appointments;
   }
 
-  readonly #relink: Relink = (jobKey, link, neighbour) => {
-    this.#records.jobs.linked(jobKey)[link] = neighbour;
+  readonly #relink: Relink = (name, link, neighbour) => {
+    this.#entryOf(name)[link] = neighbour;
   };
 }
 
+/** Returns whether a successor holds its key or waits for it. */
+export function isInLine({ place }: Successor): boolean {
+  return place === "blocked" || place === "holding";
+}
+
+/** If this is the name of a successor, returns the key of its record. */
+function successorIn(name: string): string | undefined {
+  return name.startsWith(SUCCESSOR) ? name.slice(SUCCESSOR.length) : undefined;
+}
+
+function deadlineOfSuccessor(jobKey: string, { dueAt, at, order = 0 }: Successor): Deadline {
+  return deadlineOf(SUCCESSOR + jobKey, { time: dueAt, at, order });
+}
+
 /** The deadlines of jobs that become due at the same time are in the order in which the jobs were added. */
-function deadlineOf(jobKey: string, { time, at = time, order }: Job): Deadline {
+function deadlineOf(
+  jobKey: string,
+  { time, at = time, order }: Pick<Job, "time" | "at" | "order">,
+): Deadline {
   const position = String(order).padStart(ORDER_DIGITS, "0");
   return { time: at, kind: "job", id: `${position}/${jobKey}` };
 }

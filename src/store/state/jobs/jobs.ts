@@ -17,12 +17,13 @@ import type { TransactionOperation } from "../../protocol/transactions.ts";
 import type { Agenda } from "../agenda.ts";
 import { Deadlines } from "../deadlines.ts";
 import type { Deadline } from "../deadlines.ts";
+import type { Format } from "../format.ts";
 import type { LeaseHolder, Leases } from "../leases.ts";
 import { timeAfter } from "../moment.ts";
 import type { Handlers, Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
-import { Backlog } from "./backlog.ts";
+import { Backlog, isInLine } from "./backlog.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { FinishedJobs } from "./finished.ts";
 import type { Ending } from "./finished.ts";
@@ -75,19 +76,26 @@ export interface JobListener {
   readonly onQueue: (name: string, queue: Readonly<Queue> | undefined) => void;
 }
 
+/** The other parts of the state that jobs use. */
+interface Context {
+  readonly deadlines: Deadlines;
+  readonly leases: Leases;
+  readonly format: Pick<Format, "version">;
+}
+
 export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
-  readonly #successors: Table<Successor>;
   /** The names of the queues that are subscribed to each topic. */
   readonly topics: Table<readonly string[]>;
   readonly #backlog: Backlog;
   readonly #removal: QueueRemoval;
   readonly #workers: Workers;
   readonly #leases: Leases;
+  readonly #format: Context["format"];
   readonly #listener: JobListener;
   /** Names of the queues in which a job may be able to start. Always empty between two commands. */
   readonly #touched: Agenda;
@@ -95,7 +103,7 @@ export class Jobs {
 
   constructor(
     tables: UndoableTables,
-    { deadlines, leases }: { readonly deadlines: Deadlines; readonly leases: Leases },
+    { deadlines, leases, format }: Context,
     listener: JobListener,
   ) {
     this.#tables = tables;
@@ -103,7 +111,6 @@ export class Jobs {
     this.records = new JobRecords(tables);
     this.deadLetters = new DeadLetters(tables);
     this.finished = new FinishedJobs(tables);
-    this.#successors = tables.table("job-successors", plainCodec());
     this.topics = tables.table("topics", plainCodec());
     this.appointments = new Deadlines(tables, "appointments");
     this.#backlog = new Backlog(this.records, deadlines, this.appointments);
@@ -111,6 +118,7 @@ export class Jobs {
     this.#workers = new Workers(context, listener.onChange);
     this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
+    this.#format = format;
     this.#listener = listener;
   }
 
@@ -196,8 +204,15 @@ export class Jobs {
   #deleteSuccessor(queue: Queue, jobKey: string): void {
     if (!this.records.jobs.read(jobKey).hasSuccessor) return;
     this.records.jobs.linked(jobKey).hasSuccessor = false;
-    this.#successors.delete(jobKey);
+    this.#backlog.removeSuccessor(queue, jobKey, this.records.successors.linked(jobKey));
+    this.records.successors.delete(jobKey);
     queue.waiting -= 1;
+  }
+
+  /** In format version 1, a successor has no place in the line of its key. */
+  #changeSuccessor(queue: string, jobKey: string, change: Successor, moment: Moment): void {
+    if (this.#format.version === 1) Object.assign(this.records.successors.linked(jobKey), change);
+    else this.#backlog.placeSuccessor(this.#openQueue(queue, moment), jobKey, change, moment.time);
   }
 
   /** Ends a job that is in no list, if it was cancelled or deleted. Returns whether it was. */
@@ -315,7 +330,9 @@ export class Jobs {
       this.#add(queue, jobKey, newJob(operation), due.dueAt, moment);
     } else {
       this.records.jobs.linked(jobKey).hasSuccessor = true;
-      this.#successors.set(jobKey, { ...contentOf(operation), ...due });
+      const successor = { ...contentOf(operation), ...due };
+      this.records.successors.add(jobKey, { ...successor });
+      this.#changeSuccessor(name, jobKey, successor, moment);
       queue.waiting += 1;
     }
     return ADDED;
@@ -332,13 +349,13 @@ export class Jobs {
     moment: Moment,
   ): boolean {
     const job = this.records.jobs.linked(jobKey);
-    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    const successor = job.hasSuccessor ? this.records.successors.get(jobKey) : undefined;
     const last = successor ?? job;
     const isSame = last.data === operation.data;
     const { nonce } = isSame ? last : operation;
     const next = { ...contentOf(operation), nonce, ...dueTimeOf(operation, moment) };
     if (successor !== undefined) {
-      this.#successors.set(jobKey, next);
+      this.#changeSuccessor(queue.name, jobKey, next, moment);
       return true;
     }
     if (job.state === "running" || job.progress !== undefined) return false;
@@ -351,19 +368,30 @@ export class Jobs {
     const jobKey = keyOfJob(command.queue, command.id);
     const job = this.records.jobs.get(jobKey);
     const due = dueTimeOf(command, moment);
-    const successor = this.#successors.get(jobKey);
-    if (successor !== undefined) this.#successors.set(jobKey, { ...successor, ...due });
-    if (job === undefined || job.state === "running") return successor ? OK : NOT_FOUND;
-    const queue = this.#openQueue(job.queue, moment);
-    this.#backlog.change(queue, jobKey, { ...contentOf(job), ...due }, moment.time);
+    if (job === undefined || (job.state === "running" && !job.hasSuccessor)) return NOT_FOUND;
+    if (job.state !== "running") {
+      const queue = this.#openQueue(job.queue, moment);
+      this.#backlog.change(queue, jobKey, { ...contentOf(job), ...due }, moment.time);
+    }
+    const successor = this.records.successors.get(jobKey);
+    if (successor !== undefined)
+      this.#changeSuccessor(job.queue, jobKey, { ...contentOf(successor), ...due }, moment);
     return OK;
   }
 
-  #add(queue: Queue, jobKey: string, job: Job, dueAt: number, { index, time }: Moment): void {
+  /** `due` is a cluster time, or a successor whose place in the line of its key the job gets. */
+  #add(
+    queue: Queue,
+    jobKey: string,
+    job: Job,
+    due: number | Successor,
+    { index, time }: Moment,
+  ): void {
     job.index = index;
     job.addedAt = time;
     this.records.jobs.add(jobKey, job);
-    if (dueAt > time || job.at !== undefined) this.#backlog.delay(queue, jobKey, job, dueAt);
+    if (typeof due !== "number") this.#backlog.addInPlace(queue, jobKey, job, due, time);
+    else if (due > time || job.at !== undefined) this.#backlog.delay(queue, jobKey, job, due);
     else this.#backlog.add(queue, jobKey, job, time);
   }
 
@@ -373,12 +401,13 @@ export class Jobs {
     this.#backlog.releaseKey(queue, job);
     this.records.jobs.delete(jobKey);
     this.#listener.onChange(jobKey);
-    const successor = job.hasSuccessor ? this.#successors.get(jobKey) : undefined;
+    const successor = job.hasSuccessor ? this.records.successors.open(jobKey) : undefined;
     if (successor === undefined) return;
-    this.#successors.delete(jobKey);
+    if (!isInLine(successor)) this.#backlog.removeSuccessor(queue, jobKey, successor);
+    this.records.successors.delete(jobKey);
     queue.waiting -= 1;
     const next = newJob({ ...successor, queue: job.queue, id: job.id });
-    this.#add(queue, jobKey, next, successor.dueAt, moment);
+    this.#add(queue, jobKey, next, isInLine(successor) ? successor : successor.dueAt, moment);
   }
 
   #record({ claim, progress, step, ...worker }: KvCommand<"record">): ResultOf<"record"> {

@@ -105,7 +105,15 @@ export interface Job extends JobContent, Links {
 }
 
 /** A job that waits until another one with the same id has ended. */
-export interface Successor extends JobContent, DueTime {}
+export interface Successor extends JobContent, DueTime, Partial<Links> {
+  /**
+   * Its place in the line of its key. It has none without a key, or if it was added in format version 1. "due": it enters the line right
+   * after the job before it, which is still delayed.
+   */
+  place?: "delayed" | "due" | "blocked" | "holding" | undefined;
+  /** The value of `order` of the queue when it was delayed. */
+  order?: number;
+}
 
 export interface Worker {
   readonly queue: string;
@@ -197,6 +205,8 @@ export function newQueue(name: string, time: number): Queue {
 export class JobRecords {
   readonly queues: Drafts<Queue>;
   readonly jobs: Drafts<Job>;
+  /** They have the same keys as the jobs before them. */
+  readonly successors: Drafts<Successor>;
   readonly workers: Drafts<Worker>;
   /** For each key of a job that is held, the jobs that wait for it. */
   readonly keys: Drafts<LinkedList>;
@@ -206,6 +216,7 @@ export class JobRecords {
   constructor(tables: UndoableTables) {
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
     this.jobs = tables.drafts("jobs", plainCodec<Job>());
+    this.successors = tables.drafts("job-successors", plainCodec<Successor>());
     this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
     this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
     this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
