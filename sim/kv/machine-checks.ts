@@ -10,6 +10,7 @@ import { goldenCommand } from "./to-history.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
+import { BlameChecks } from "./blame-checks.ts";
 import { Model } from "./model.ts";
 import { indexIn, OnceChecks } from "./exactly-once.ts";
 import { partsOf, Readings } from "./decoded-commands.ts";
@@ -30,6 +31,7 @@ export class MachineChecks {
   readonly listeners: ((entry: Entry) => void)[] = [];
   readonly #ghost: Ghost;
   readonly #limits = new QueueLimits();
+  readonly #blame = new BlameChecks();
   /** The model's result for the command at each index. */
   readonly #results: unknown[] = [];
   readonly #checkpoints: Model[] = [new Model()];
@@ -61,6 +63,9 @@ export class MachineChecks {
       if (harmed !== undefined) this.#ghost.report("S53", harmed, undefined);
       const problem = this.#limits.problemIn(model.store.jobs);
       if (problem !== undefined) this.#ghost.report("S35", problem, undefined);
+      const blame =
+        next.entry.kind === "command" && this.#blame.problemIn(model.store, next.entry.time);
+      if (typeof blame === "string") this.#ghost.report("S56", blame, undefined);
       if (this.readings.at(next.entry.index)?.command?.type === "clock") this.#checkSchedules();
       for (const listener of this.listeners) listener(next.entry);
       if (next.entry.index % CHECKPOINT_EVERY === 0) this.#checkpoints.push(model.clone());

@@ -14,6 +14,12 @@ interface Placed {
   readonly group: string | undefined;
   readonly turn: number;
   readonly order: number;
+  readonly sharedLosses: number;
+}
+
+/** Returns whether a job must run alone. Such a job is in no lane. */
+export function isSuspect({ sharedLosses }: Placed): boolean {
+  return sharedLosses >= 2;
 }
 
 /** Returns the ready jobs with the queue, the priority and the group of a job. */
@@ -22,7 +28,7 @@ export function laneOf<Job extends Placed>(
   { queue, priority, group }: Job,
 ): readonly Job[] {
   return jobs
-    .filter((job) => job.state === "ready" && job.queue === queue)
+    .filter((job) => job.state === "ready" && job.queue === queue && !isSuspect(job))
     .filter((job) => job.priority === priority && job.group === group);
 }
 
@@ -32,7 +38,7 @@ export function nextJob<Job extends Placed>(
   queue: { readonly name: string; readonly starts: readonly number[] },
 ): Job | undefined {
   const ready = jobs
-    .filter((job) => job.queue === queue.name && job.state === "ready")
+    .filter((job) => job.queue === queue.name && job.state === "ready" && !isSuspect(job))
     .toSorted((left, right) => left.turn - right.turn || left.order - right.order);
   const next = PRIORITIES.flatMap((each) => ready.find(({ priority }) => priority === each) ?? []);
   if (queue.starts.length % 8 !== 7) return next[0];

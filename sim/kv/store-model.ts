@@ -29,6 +29,7 @@ import type { Reading } from "./decoded-commands.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";
 import { NaiveSchedules } from "./naive-schedules.ts";
+import { assignJobs } from "./naive-starts.ts";
 
 /** The value of a key from `index` on. `undefined` if the key was deleted. */
 interface Version {
@@ -117,11 +118,11 @@ export class StoreModel {
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.expire(this.locks.expire(moment), moment);
     this.#removeEnded(moment);
-    this.jobs.assign(moment);
+    assignJobs(this.jobs, moment);
     const answer = command === undefined ? INVALID : this.#executeIfAllowed(command, moment);
     // A command can end a lease, too.
     this.#removeEnded(moment);
-    this.jobs.assign(moment);
+    assignJobs(this.jobs, moment);
     return answer;
   }
 
@@ -252,7 +253,11 @@ export class StoreModel {
         job.progress = command.progress;
         const { step = job.saga?.step } = command;
         if (step !== job.saga?.step)
-          Object.assign(job, { attempt: 1, saga: { cause: job.saga?.cause, step } });
+          Object.assign(job, {
+            attempt: 1,
+            sharedLosses: 0,
+            saga: { cause: job.saga?.cause, step },
+          });
         return OK;
       }
       case "report":

@@ -59,7 +59,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
 
   const stopping = new AbortController();
   const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
-  const working = queue.work(counting(process, handlerOf(process)), limits);
+  const working = queue.work(counting(process, killing(process, handlerOf(process))), limits);
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
   const ended = working.catch(() => undefined);
   void remind(process, stopping.signal);
@@ -126,6 +126,21 @@ function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<J
     } finally {
       running -= 1;
     }
+  };
+}
+
+/** Makes some of the jobs that always fail kill their process, until the faults have ended. */
+function killing(
+  { clock, kill, ending }: Process,
+  handler: JobHandler<JobData>,
+): JobHandler<JobData> {
+  return async (job, tx) => {
+    const { isPoison, isSaga, key } = job.data;
+    if (isPoison && !isSaga && key === undefined) {
+      await pause(clock, 100, job.signal);
+      if (!ending.aborted) kill();
+    }
+    return handler(job, tx);
   };
 }
 

@@ -588,10 +588,19 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   async #endLease(lease: LogIndex, moment: Moment): Promise<void> {
     const holder = this.#leases.get(lease);
     if (holder === undefined) return;
+    let isShared: boolean | undefined;
     for await (const { kind, reference } of this.#leases.end(lease)) {
       if (kind === "key") this.#keys.expire(reference, moment);
       else if (kind === "lock") this.#locks.removeReference(lease, reference);
-      else await this.#jobs.loseWorker({ lease, request: Number(reference) }, holder, moment);
+      else {
+        isShared ??= await this.#jobs.isShared(lease);
+        await this.#jobs.loseWorker(
+          { lease, request: Number(reference) },
+          holder,
+          isShared,
+          moment,
+        );
+      }
       await this.#onExpired();
     }
   }

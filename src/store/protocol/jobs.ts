@@ -373,6 +373,7 @@ export interface ClaimedJob {
   readonly key: string | undefined;
   /** Number of the present attempt, beginning with 1. */
   readonly attempt: number;
+  /** Number of the last attempt. It includes attempts that do not count, because they were lost together with other jobs. */
   readonly maxAttempts: number;
   /** The last text that `record` has saved for the job. */
   readonly progress: string | undefined;

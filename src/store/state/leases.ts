@@ -46,6 +46,8 @@ interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
   readonly owner?: string;
   /** The name of the operator that was granted the lease. */
   readonly operator?: string;
+  /** The queue that holds the workers of this lease; see `jobs/suspects.ts`. */
+  readonly heldBy?: string | undefined;
   /** Number of references. */
   readonly references: number;
   /** Request numbers that were used or will not be used any more. The first range begins with 0. */
@@ -101,6 +103,17 @@ export class Leases {
   /** Returns who holds the lease, or `undefined` if it has ended. */
   get(id: LogIndex): LeaseHolder | undefined {
     return this.#leases.get(String(id));
+  }
+
+  /** Returns the queue that holds the workers of a lease, if there is one. */
+  heldBy(id: LogIndex): string | undefined {
+    return this.#leases.get(String(id))?.heldBy;
+  }
+
+  /** Has no effect if the lease has ended. */
+  setHeldBy(id: LogIndex, heldBy: string | undefined): void {
+    const lease = this.#leases.get(String(id));
+    if (lease !== undefined) this.#leases.set(String(id), { ...lease, heldBy });
   }
 
   /**

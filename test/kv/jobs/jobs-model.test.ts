@@ -165,9 +165,14 @@ const action = fc.oneof(
   },
   {
     weight: 1,
-    arbitrary: fc.record({ type: of("grant-lease"), ttlMs: fc.constantFrom(2_000, 10_000) }),
+    arbitrary: fc.record({
+      type: of("grant-lease"),
+      ttlMs: fc.constantFrom(2_000, 10_000, 100_000),
+    }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("end-lease"), at }) },
+  // All processes die, and two new ones have a worker for each queue.
+  { weight: 4, arbitrary: fc.record({ type: of("restart") }) },
   {
     weight: 6,
     arbitrary: fc.record({
@@ -203,8 +208,20 @@ class Run {
 
   /** Executes a step on both. Returns what must be equal. */
   async step(step: Action): Promise<readonly Compared[]> {
+    if (step.type === "restart") return this.#restart();
     if (step.type === "pass") this.actual.store.time += step.ms;
     return [await this.#apply(this.#commandOf(step)), ...(await this.#compareState())];
+  }
+
+  async #restart(): Promise<readonly Compared[]> {
+    for (const { id: lease } of this.model.locks.leases.slice())
+      await this.#apply({ type: "end-lease", lease });
+    for (const [position, name] of ["q", "r", "r", "q"].entries()) {
+      if (position % 2 === 0)
+        await this.#apply(this.#commandOf({ type: "grant-lease", ttlMs: 100_000 }));
+      await this.#apply(this.#work({ type: "work", at: 3, queue: name, concurrency: 3 }));
+    }
+    return this.step({ type: "pass", ms: 3_000 });
   }
 
   async #apply(command: KvCommand): Promise<Compared> {
@@ -213,7 +230,7 @@ class Run {
     return [await store.apply(command), expected];
   }
 
-  #commandOf(step: Action): KvCommand {
+  #commandOf(step: Exclude<Action, { type: "restart" }>): KvCommand {
     switch (step.type) {
       case "burst":
         return { type: "transaction", when: [], then: this.#burst(step), else: [] };

@@ -153,7 +153,7 @@ export class Coordination {
       references.push({ kind, reference });
       if (kind === "key") this.keys.expire(reference, { index: this.index, time: this.time });
       else if (kind === "lock") this.locks.removeReference(lease, reference);
-      else await this.jobs.loseWorker({ lease, request: Number(reference) }, holder, this);
+      else await this.jobs.loseWorker({ lease, request: Number(reference) }, holder, false, this);
     }
     return references;
   }

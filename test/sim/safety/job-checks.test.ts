@@ -4,6 +4,7 @@ import { beforeEach, expect, test } from "vitest";
 import { JobChecks } from "../../../sim/kv/job-checks.ts";
 import { MachineChecks } from "../../../sim/kv/machine-checks.ts";
 import { NaiveJobs } from "../../../sim/kv/naive-jobs.ts";
+import { assignJobs } from "../../../sim/kv/naive-starts.ts";
 import type { KvOperation } from "../../../sim/kv/operation.ts";
 import { Bookings, QUEUE } from "../../../sim/kv/process.ts";
 import type { Step } from "../../../sim/kv/process.ts";
@@ -226,7 +227,7 @@ test("a queue that exceeds its limits, or runs two jobs with the same key, viola
       model.operate({ type: "enqueue", queue: "q", id, data: "1" }, moment);
     const worker = { type: "work", lease: 1, request: 1, queue: "q", concurrency: 10 } as const;
     model.register(worker, "");
-    model.assign(moment);
+    assignJobs(model, moment);
     for (const job of model.jobs) Object.assign(job, { key });
     model.queue("q", moment).settings = { ...DEFAULT_SETTINGS, ...settings };
     return new QueueLimits().problemIn(model);

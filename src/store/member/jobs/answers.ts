@@ -101,7 +101,7 @@ export class JobAnswers {
         data,
         key,
         attempt,
-        maxAttempts,
+        maxAttempts: maxAttempts + (job.sharedLosses ?? 0),
         progress,
         isUndoing,
         timeoutMs,

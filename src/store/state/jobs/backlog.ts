@@ -4,7 +4,7 @@ import type { Deadline, Deadlines } from "../deadlines.ts";
 import { appendTo, removeFrom, replaceIn } from "../linked-records.ts";
 import type { Links, Relink } from "../linked-records.ts";
 import { ReadyJobs } from "./ready.ts";
-import { keyOfJob } from "./records.ts";
+import { isSuspect, keyOfJob } from "./records.ts";
 import type { DueTime, Job, JobContent, JobRecords, Queue, Successor } from "./records.ts";
 
 /** Number of digits of every safe integer, with leading zeros. */
@@ -14,7 +14,7 @@ const ORDER_DIGITS = 16;
 const SUCCESSOR = "\0";
 
 /** The new content and time of a job. */
-type Change = JobContent & DueTime;
+type Change = JobContent & DueTime & Pick<Job, "sharedLosses">;
 
 export class Backlog {
   readonly #records: JobRecords;
@@ -97,7 +97,10 @@ export class Backlog {
     const job = this.#records.jobs.linked(jobKey);
     const isDue = at === undefined && dueAt <= time;
     const keepsKey = content.key === job.key && (isDue || job.progress !== undefined);
-    const isInSameLane = content.priority === job.priority && content.group === job.group;
+    const isInSameLane =
+      content.priority === job.priority &&
+      content.group === job.group &&
+      isSuspect({ ...job, ...content }) === isSuspect(job);
     const isInSameList = job.state === "blocked" || (job.state === "ready" && isInSameLane);
     if (isDue && keepsKey && isInSameList) return void Object.assign(job, content);
     this.remove(queue, jobKey, job);

@@ -3,6 +3,7 @@
  * the next job to a worker. So workers do not compete for jobs, and a job costs two commands.
  */
 
+import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Table } from "../../../raft/interfaces/tables.ts";
 import { holderOf } from "../../util/holders.ts";
 import { runSteps } from "../../../raft/util/promises.ts";
@@ -41,6 +42,7 @@ import {
 import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
 import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
 import { QueueRemoval } from "./removal.ts";
+import { excuse, Suspects } from "./suspects.ts";
 import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
 
@@ -63,6 +65,8 @@ interface Failure {
   readonly isFinal: boolean;
   /** The process that ran the job. */
   readonly holder: LeaseHolder | undefined;
+  /** Whether the process was lost while it ran other jobs, too. */
+  readonly isShared?: boolean;
 }
 
 const CANCELLED: Failure = { reason: "the job was cancelled", isFinal: false, holder: undefined };
@@ -94,6 +98,7 @@ export class Jobs {
   readonly #backlog: Backlog;
   readonly #removal: QueueRemoval;
   readonly #workers: Workers;
+  readonly #suspects: Suspects;
   readonly #leases: Leases;
   readonly #format: Context["format"];
   readonly #listener: JobListener;
@@ -115,7 +120,8 @@ export class Jobs {
     this.appointments = new Deadlines(tables, "appointments");
     this.#backlog = new Backlog(this.records, deadlines, this.appointments);
     const context = { records: this.records, backlog: this.#backlog, deadlines, leases };
-    this.#workers = new Workers(context, listener.onChange);
+    this.#workers = new Workers({ ...context, tables, touched: this.#touched }, listener.onChange);
+    this.#suspects = new Suspects({ ...context, touched: this.#touched }, this.#workers);
     this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
     this.#format = format;
@@ -236,19 +242,29 @@ export class Jobs {
     this.#touched.add(kind === "job" ? this.#backlog.addDue(id, moment.time).name : id);
   }
 
+  /** Returns whether several jobs share the loss of a lease. In format version 1, each of them gets the blame. */
+  async isShared(lease: LogIndex): Promise<boolean> {
+    return this.#format.version > 1 && (await this.#workers.countJobs(lease)) > 1;
+  }
+
   /** Removes a worker whose lease has ended. Its jobs have failed. */
-  async loseWorker(id: WorkerId, holder: LeaseHolder, moment: Moment): Promise<void> {
+  async loseWorker(
+    id: WorkerId,
+    holder: LeaseHolder,
+    isShared: boolean,
+    moment: Moment,
+  ): Promise<void> {
     // This text is replicated, so a change of it needs a new format version.
     const process = `the process ${holderOf(holder.host, holder.process)} that ran the job`;
     const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
     const fail = (released: ReleasedJob): void =>
-      this.#fail(released, { reason, isFinal: false, holder }, moment);
+      this.#fail(released, { reason, isFinal: false, holder, isShared }, moment);
     await runSteps(this.#each(this.#workers.remove(id), fail));
   }
 
   *#attend({ workers }: KvCommand<"attendance">, moment: Moment): Steps<ResultOf<"attendance">> {
     for (const { awayAfter, ...id } of workers) {
-      const jobs = this.#workers.attend(id, awayAfter, this.#touched);
+      const jobs = this.#workers.attend(id, awayAfter);
       yield* this.#each(jobs, (released) => this.#return(released, moment));
       yield this.#tables.makeRoom();
     }
@@ -270,7 +286,7 @@ export class Jobs {
    */
   assign({ time }: Moment): Promise<void> | void {
     if (!this.#touched.isEmpty)
-      return runSteps(this.#touched.takeAll((name) => this.#assign(name, time)));
+      return runSteps(this.#suspects.assignAll(time, (name) => this.#assign(name, time)));
   }
 
   *#assign(name: string, time: number): Steps {
@@ -360,6 +376,7 @@ export class Jobs {
     }
     if (job.state === "running" || job.progress !== undefined) return false;
     if (!isSame) Object.assign(job, { attempt: 0, report: undefined, error: undefined });
+    if (!isSame && job.sharedLosses !== undefined) Object.assign(next, { sharedLosses: 0 });
     this.#backlog.change(queue, jobKey, next, moment.time);
     return true;
   }
@@ -521,7 +538,9 @@ export class Jobs {
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
     const limits = limitsFor(queue, job);
-    if (attempt >= limits.maxAttempts) return this.#bury(released, failure, moment);
+    const isExcused = failure.isShared === true && excuse(job, limits.maxAttempts);
+    if (!isExcused && attempt >= limits.maxAttempts + (job.sharedLosses ?? 0))
+      return this.#bury(released, failure, moment);
     const delayMs = retryDelay(limits, attempt, `${moment.index}/${attempt}/${jobKey}`);
     this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
   }
@@ -535,6 +554,7 @@ export class Jobs {
       job.error = reason;
       job.isUndoing = true;
       job.attempt = 0;
+      job.sharedLosses &&= 0;
       return this.#backlog.add(queue, jobKey, job, moment.time);
     }
     const fullReason = isFinal ? reason : reasonOfDeath(job, reason);

@@ -5,7 +5,8 @@
 
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import { appendTo, removeFrom } from "../linked-records.ts";
-import type { Relink } from "../linked-records.ts";
+import type { LinkedList, Relink } from "../linked-records.ts";
+import { isSuspect } from "./records.ts";
 import type { Job, JobRecords, Lane, Level, Queue } from "./records.ts";
 
 /** One of so many jobs that a queue starts is from the priority whose next job is ready for the longest time. */
@@ -22,6 +23,8 @@ export class ReadyJobs {
   add(queue: Queue, jobKey: string, job: Job): void {
     job.state = "ready";
     job.order = queue.order += 1;
+    if (isSuspect(job))
+      return void Object.assign(job, appendTo(openSuspects(queue), jobKey, this.#relinkJob));
     const lane = this.#laneOf(queue, job);
     if (lane.first === undefined) this.#lineUp(queue, job, lane);
     const { previous, next } = appendTo(lane, jobKey, this.#relinkJob);
@@ -36,7 +39,7 @@ export class ReadyJobs {
     const jobKey = level && this.#nextOf(level);
     if (jobKey === undefined) return undefined;
     const job = this.#records.jobs.linked(jobKey);
-    const lane = this.remove(queue, jobKey, job);
+    const lane = this.#removeFromLane(queue, jobKey, job);
     if (lane.first !== undefined) {
       this.#leaveLine(queue, job);
       this.#lineUp(queue, job, lane);
@@ -44,8 +47,13 @@ export class ReadyJobs {
     return jobKey;
   }
 
+  remove(queue: Queue, jobKey: string, job: Job): void {
+    if (isSuspect(job)) removeFrom(openSuspects(queue), jobKey, job, this.#relinkJob);
+    else this.#removeFromLane(queue, jobKey, job);
+  }
+
   /** Removes a job, and returns its lane. The lane keeps its turn if it has other jobs. */
-  remove(queue: Queue, jobKey: string, job: Job): Lane {
+  #removeFromLane(queue: Queue, jobKey: string, job: Job): Lane {
     const lane = this.#laneOf(queue, job);
     removeFrom(lane, jobKey, job, this.#relinkJob);
     if (lane.first === undefined && job.group !== undefined) {
@@ -114,6 +122,13 @@ export class ReadyJobs {
 /** Returns whether a job of this priority can start. */
 export function hasJobs({ first, groups }: Level): boolean {
   return first !== undefined || groups.first !== undefined;
+}
+
+/** Returns the list of suspects, which the caller can change. It is a copy, because the saved record of the queue has the same object. */
+function openSuspects(queue: Queue): LinkedList {
+  const suspects = { first: queue.suspects?.first, last: queue.suspects?.last };
+  queue.suspects = suspects;
+  return suspects;
 }
 
 function levelOf(queue: Queue, { priority }: Job): Level {

@@ -34,6 +34,21 @@ export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   deaths: number;
   /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
   wakeAt: number;
+  /** The suspects that can start; see `suspects.ts`. */
+  suspects?: Readonly<LinkedList>;
+  hold?: Hold | undefined;
+}
+
+/** A process that gets no other jobs, so that a suspect can run alone in it. */
+export interface Hold {
+  /** The worker that gets the suspect. */
+  readonly worker: string;
+  /** Number of jobs that the process still runs. Not used after the suspect has started. */
+  readonly running: number;
+  /** The claim on the suspect, after it has started. */
+  readonly claim: number | undefined;
+  /** Cluster time in milliseconds at which the wait for the other jobs ends, or the wait for the suspect. */
+  readonly until: number;
 }
 
 /** Jobs that can start, and have the same priority and group. */
@@ -86,6 +101,8 @@ export interface Job extends JobContent, Links {
   holdsKey: boolean;
   /** Number of attempts, including the present one. */
   attempt: number;
+  /** Number of these attempts that do not count, because their process was lost while it ran other jobs, too. */
+  sharedLosses?: number | undefined;
   /** Key of the worker that runs the job. */
   worker: string | undefined;
   progress: string | undefined;
@@ -130,6 +147,15 @@ export interface Worker {
   aborts: number;
   /** Whether the leader has found that the worker does not ask for its jobs. It gets none then. */
   isAway: boolean;
+  /** The queue that holds the process of this worker for a suspect. */
+  heldBy?: string | undefined;
+}
+
+/** Number of shared losses from which on a job runs alone. Most processes are lost without the fault of a job, so the first loss is not enough. */
+export const SUSPECT_FROM = 2;
+
+export function isSuspect({ sharedLosses = 0 }: Pick<Job, "sharedLosses">): boolean {
+  return sharedLosses >= SUSPECT_FROM;
 }
 
 export function keyOfJob(queue: string, id: string): string {

@@ -7,6 +7,7 @@ export function enterStep(job: Job, step: string | undefined): void {
   if (step === undefined || step === job.saga?.step) return;
   job.saga = { step, cause: job.saga?.cause };
   job.attempt = 1;
+  job.sharedLosses &&= 0;
 }
 
 /** Notes why the steps of a job are undone: one has failed, or the job was cancelled. */

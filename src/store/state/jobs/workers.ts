@@ -1,11 +1,13 @@
 /** The workers of all queues, and the jobs that they run. */
 
+import type { LogIndex } from "../../../raft/core/types.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { WorkerId } from "../../protocol/jobs.ts";
 import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";
 import type { Agenda } from "../agenda.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { Leases } from "../leases.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { nextStart, onStart } from "./retries-and-rates.ts";
 import { hasJobs } from "./ready.ts";
@@ -24,6 +26,9 @@ interface Context {
   readonly backlog: Backlog;
   readonly deadlines: Deadlines;
   readonly leases: Leases;
+  readonly tables: UndoableTables;
+  /** Names of the queues in which a job may be able to start. */
+  readonly touched: Pick<Agenda, "add">;
 }
 
 /** Called before a worker gets a job, and when it must abort one, goes away or is back. Without `worker`, it was removed. */
@@ -55,6 +60,8 @@ export class Workers {
       const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
       this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0, isAway: false });
       this.#records.queues.linked(queue).workers += 1;
+      const heldBy = leases.heldBy(lease);
+      if (heldBy !== undefined) this.#change(workerKey, { heldBy });
     } else if (known.queue !== queue) return REFUSED;
     this.#onChange(workerKey, this.#change(workerKey, { concurrency }));
     return OK;
@@ -66,6 +73,7 @@ export class Workers {
     const worker = this.#records.workers.open(workerKey);
     if (worker === undefined) return [];
     this.#change(workerKey, { concurrency: 0 });
+    if (worker.heldBy !== undefined) this.#context.touched.add(worker.heldBy);
     const released = worker.jobs.slice().map((jobKey) => this.release(workerKey, jobKey));
     this.#records.workers.delete(workerKey);
     this.#records.queues.linked(worker.queue).workers -= 1;
@@ -75,15 +83,11 @@ export class Workers {
   }
 
   /** Notes that a worker is back, or that it is away. Then returns the jobs of its claims after `awayAfter`. */
-  attend(
-    id: WorkerId,
-    awayAfter: number | undefined,
-    touched: Pick<Agenda, "add">,
-  ): readonly ReleasedJob[] {
+  attend(id: WorkerId, awayAfter: number | undefined): readonly ReleasedJob[] {
     const workerKey = keyOfWorker(id);
     if (this.#records.workers.get(workerKey) === undefined) return [];
     const worker = this.#change(workerKey, { isAway: awayAfter !== undefined });
-    touched.add(worker.queue);
+    this.#context.touched.add(worker.queue);
     this.#onChange(workerKey, worker);
     return worker.jobs
       .filter((_, at) => (worker.running[at] ?? 0) > (awayAfter ?? Infinity))
@@ -115,22 +119,56 @@ export class Workers {
     if (worker.aborted.length > 0) worker.aborted = worker.aborted.filter((each) => each !== claim);
     if (wasFull && hasPlace(worker)) queue.free.push(workerKey);
     queue.running -= 1;
+    if (worker.heldBy !== undefined) {
+      const holder = this.#records.queues.linked(worker.heldBy);
+      holder.hold &&= { ...holder.hold, running: holder.hold.running - 1 };
+      this.#context.touched.add(holder.name);
+    }
     return { queue, jobKey };
+  }
+
+  /** Returns the number of jobs that all workers of a lease run. The caller must hold no draft. */
+  async countJobs(lease: LogIndex): Promise<number> {
+    let count = 0;
+    for await (const [, { jobs }] of this.#workersOf(lease)) count += jobs.length;
+    return count;
+  }
+
+  /** Gives no more jobs to the workers of a lease, or ends this if `heldBy` is `undefined`. The caller must hold no draft. */
+  async hold(lease: LogIndex, heldBy: string | undefined): Promise<void> {
+    const { leases, tables, touched } = this.#context;
+    leases.setHeldBy(lease, heldBy);
+    for await (const [workerKey] of this.#workersOf(lease)) {
+      touched.add(this.#change(workerKey, { heldBy }).queue);
+      await tables.makeRoom();
+    }
+  }
+
+  #workersOf(lease: LogIndex): AsyncIterable<readonly [key: string, Readonly<Worker>]> {
+    // A range has only saved records. The character after "/" is "0".
+    this.#records.workers.save();
+    return this.#records.workers.range({ start: `${lease}/`, end: `${lease}0` });
   }
 
   /** Starts a job if there is one, a worker is free, and no limit of the queue is reached. Returns whether it has. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
+    if (isSavedForSuspect(queue) || !this.mayStart(queue, time)) return false;
+    const jobKey = this.#context.backlog.take(queue);
+    const workerKey = queue.free.shift();
+    if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
+    return true;
+  }
+
+  /** Returns whether the limits of a queue allow a start. If they allow it later, the queue is looked at again then. */
+  mayStart(queue: Queue, time: number): boolean {
     const startAt = nextStart(queue, time);
     if (startAt > time) this.#wake(queue, startAt);
-    else this.#start(queue, time);
     return startAt <= time;
   }
 
-  #start(queue: Queue, time: number): void {
-    const jobKey = this.#context.backlog.take(queue);
-    const workerKey = queue.free.shift();
-    if (jobKey === undefined || workerKey === undefined) return;
+  /** Gives a job that is in no list to a worker that is not in the list of free ones. Returns the claim. */
+  start(queue: Queue, jobKey: string, workerKey: string, time: number): number {
     const worker = this.#records.workers.linked(workerKey);
     this.#onChange(workerKey, worker);
     worker.claims += 1;
@@ -144,6 +182,7 @@ export class Workers {
     job.worker = workerKey;
     queue.running += 1;
     onStart(queue, time);
+    return worker.claims;
   }
 
   /** Makes sure that the queue is looked at again at a cluster time, unless this depends on more than time. */
@@ -153,7 +192,10 @@ export class Workers {
     this.#context.deadlines.set({ time, kind: "queue", id: queue.name });
   }
 
-  #change(workerKey: string, change: Partial<Pick<Worker, "concurrency" | "isAway">>): Worker {
+  #change(
+    workerKey: string,
+    change: Partial<Pick<Worker, "concurrency" | "isAway" | "heldBy">>,
+  ): Worker {
     const worker = this.#records.workers.linked(workerKey);
     const queue = this.#records.queues.linked(worker.queue);
     const hadPlace = hasPlace(worker);
@@ -165,6 +207,17 @@ export class Workers {
   }
 }
 
-function hasPlace({ jobs, concurrency, isAway }: Worker): boolean {
+/** Returns whether a worker could run a further job if no queue held its process. */
+export function isAvailable({ jobs, concurrency, isAway }: Readonly<Worker>): boolean {
   return !isAway && jobs.length < concurrency;
+}
+
+function hasPlace(worker: Worker): boolean {
+  return worker.heldBy === undefined && isAvailable(worker);
+}
+
+/** Returns whether the next job could use up the start for which a suspect waits. */
+function isSavedForSuspect({ hold, rateLimit, running, maxRunning }: Queue): boolean {
+  const isWaiting = hold !== undefined && hold.claim === undefined;
+  return isWaiting && (rateLimit !== undefined || running + 1 >= maxRunning);
 }

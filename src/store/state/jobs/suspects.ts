@@ -1,0 +1,126 @@
+/**
+ * Finds the job that kills its process. If a process is lost while it runs several jobs, any of them can be the cause, so their attempts do not
+ * count. A job to which this happens again is a suspect, and runs alone: its queue holds a process, which then gets no other jobs from any queue.
+ *
+ * A queue holds one process at a time, so all others go on. A handler may never end, or wait for another job. So each wait has a time limit.
+ */
+
+import type { Steps } from "../../../raft/util/promises.ts";
+import type { Agenda } from "../agenda.ts";
+import type { Deadlines } from "../deadlines.ts";
+import type { Backlog } from "./backlog.ts";
+import { SUSPECT_FROM } from "./records.ts";
+import type { Hold, Job, JobRecords, Queue } from "./records.ts";
+import { isAvailable } from "./workers.ts";
+import type { Workers } from "./workers.ts";
+
+/** Maximum time in milliseconds for the other jobs of a process to end, and then for the suspect. It doubles with each further shared loss. */
+const FIRST_WAIT_MS = 60_000;
+
+/** Maximum number of attempts that do not count. So the culprit dies even if it never runs alone. */
+const MAX_SHARED_LOSSES = 8;
+
+/** The state that suspects use. */
+interface Context {
+  readonly records: JobRecords;
+  readonly backlog: Backlog;
+  readonly deadlines: Deadlines;
+  /** Names of the queues in which a job may be able to start. */
+  readonly touched: Agenda;
+}
+
+/** Notes that a job was lost together with others. Returns false if its attempt counts nevertheless. */
+export function excuse(job: Job, maxAttempts: number): boolean {
+  const { sharedLosses = 0 } = job;
+  // Users choose a single attempt if a lost run is better than a second one.
+  if (maxAttempts === 1 || sharedLosses === MAX_SHARED_LOSSES) return false;
+  job.sharedLosses = sharedLosses + 1;
+  return true;
+}
+
+export class Suspects {
+  readonly #context: Context;
+  readonly #workers: Workers;
+
+  constructor(context: Context, workers: Workers) {
+    this.#context = context;
+    this.#workers = workers;
+  }
+
+  /**
+   * Starts jobs in all queues that have changed. `assign` starts those that are no suspects. Queues compete for the processes that their suspects
+   * need, so these queues come last, in order of their names. Each of them has a worker, which limits their number.
+   */
+  *assignAll(time: number, assign: (queue: string) => Steps): Steps {
+    const { touched } = this.#context;
+    let deferred: string[] = [];
+    while (!touched.isEmpty) {
+      yield* touched.takeAll((name) => this.#assignOrDefer(name, assign, deferred));
+      if (deferred.length > 1) deferred = [...new Set(deferred)].toSorted().toReversed();
+      for (let name; touched.isEmpty && (name = deferred.pop()) !== undefined;) {
+        if (yield* this.#step(name, time)) touched.add(name);
+        else yield* assign(name);
+      }
+    }
+  }
+
+  *#assignOrDefer(name: string, assign: (queue: string) => Steps, deferred: string[]): Steps {
+    const queue = this.#context.records.queues.get(name);
+    if (queue !== undefined && needsProcess(queue)) deferred.push(name);
+    else yield* assign(name);
+  }
+
+  /** Holds a process, starts a suspect in it, or lets it go. Returns false if the queue must wait. The caller must hold no draft. */
+  *#step(name: string, time: number): Steps<boolean> {
+    const queue = this.#context.records.queues.linked(name);
+    const { hold } = queue;
+    const [jobKey, worker] = [queue.suspects?.first, queue.free[0]];
+    if (hold === undefined) {
+      if (jobKey === undefined || worker === undefined) return false;
+      if (!this.#workers.mayStart(queue, time)) return false;
+      yield this.#begin(name, worker, this.#endOfWait(name, jobKey, time));
+    } else if (this.#waits(queue, hold, time)) return false;
+    else if (jobKey !== undefined && this.#canStart(hold) && this.#workers.mayStart(queue, time)) {
+      const { backlog, records } = this.#context;
+      backlog.remove(queue, jobKey, records.jobs.linked(jobKey));
+      const claim = this.#workers.start(queue, jobKey, hold.worker, time);
+      queue.hold = { ...hold, claim, until: this.#endOfWait(name, jobKey, time) };
+    } else {
+      queue.hold = undefined;
+      yield this.#workers.hold(Number.parseInt(hold.worker, 10), undefined);
+    }
+    return true;
+  }
+
+  async #begin(name: string, worker: string, until: number): Promise<void> {
+    const lease = Number.parseInt(worker, 10);
+    await this.#workers.hold(lease, name);
+    const running = await this.#workers.countJobs(lease);
+    this.#context.records.queues.linked(name).hold = { worker, running, claim: undefined, until };
+  }
+
+  /** Returns whether a queue still waits for the other jobs of the process, or for its suspect. */
+  #waits({ suspects }: Queue, hold: Hold, time: number): boolean {
+    if (time >= hold.until) return false;
+    if (hold.claim !== undefined) return this.#workers.jobOf(hold.worker, hold.claim) !== undefined;
+    return hold.running > 0 && suspects?.first !== undefined && this.#canStart(hold);
+  }
+
+  #canStart({ worker: workerKey, claim }: Hold): boolean {
+    const worker = this.#context.records.workers.get(workerKey);
+    return claim === undefined && worker !== undefined && isAvailable(worker);
+  }
+
+  /** Returns the end of a wait that begins now, and makes sure that the queue is looked at then. */
+  #endOfWait(queue: string, jobKey: string, time: number): number {
+    const { sharedLosses = 0 } = this.#context.records.jobs.read(jobKey);
+    const until = time + FIRST_WAIT_MS * 2 ** (sharedLosses - SUSPECT_FROM);
+    this.#context.deadlines.set({ time: until, kind: "queue", id: queue });
+    return until;
+  }
+}
+
+/** Returns whether a queue holds a process, or may need one now. */
+function needsProcess({ hold, suspects, free }: Readonly<Queue>): boolean {
+  return hold !== undefined || (suspects?.first !== undefined && free.length > 0);
+}
