@@ -35,10 +35,15 @@ export function laneOf<Job extends Placed>(
 /** Returns the job that a queue starts next. */
 export function nextJob<Job extends Placed>(
   jobs: readonly Job[],
-  queue: { readonly name: string; readonly starts: readonly number[] },
+  queue: {
+    readonly name: string;
+    readonly starts: readonly number[];
+    readonly stopped: readonly string[];
+  },
 ): Job | undefined {
   const ready = jobs
     .filter((job) => job.queue === queue.name && job.state === "ready" && !isSuspect(job))
+    .filter(({ group = "" }) => !queue.stopped.includes(group))
     .toSorted((left, right) => left.turn - right.turn || left.order - right.order);
   const next = PRIORITIES.flatMap((each) => ready.find(({ priority }) => priority === each) ?? []);
   if (queue.starts.length % 8 !== 7) return next[0];

@@ -79,7 +79,9 @@ function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
 function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const { maxRunning, rateLimit } = queue.settings;
   const running = countRunning(model, queue);
-  const isStopped = queue.isPaused || model.letters(queue.name).length >= 1_000;
+  const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
+  const maxDead = model.formatVersion === 1 ? 1_000 : maxTotalDeadLetters;
+  const isStopped = queue.isPaused || model.letters(queue.name).length >= maxDead;
   if (isStopped || running >= maxRunning) return false;
   if (isAtLimit(queue.counted, rateLimit, time)) return false;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > 60_000) queue.rampSince = time;

@@ -223,7 +223,9 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       const limits = { maxRunning, rateLimit, timeoutMs: undefined };
       const keep = { keepJobs: rng.pick([0, 2, null]), keepMs: rng.pick([1, 15_000, null]) };
       const retries = { maxAttempts: rng.between(1, 3), baseMs: rng.pick([10, 200]), maxMs: 300 };
-      return { type: "configure-queue", queue, ...retries, ...limits, ...keep };
+      const all = { queue, ...retries, ...limits, ...keep };
+      if (rng.chance(500_000)) return { type: "configure-queue", ...all };
+      return { type: "configure-capacity", ...all, maxDeadLetters: rng.pick([1, 2, null]) };
     }
     case "schedule":
       return randomScheduleCommand(rng);

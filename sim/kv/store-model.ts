@@ -222,6 +222,7 @@ export class StoreModel {
     const { jobs, locks } = this;
     switch (command.type) {
       case "configure-queue":
+      case "configure-capacity":
         jobs.configure(command, moment);
         return OK;
       case "pause-queue": {
@@ -307,7 +308,7 @@ export class StoreModel {
     const end = until ?? jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const found = jobs.letters(queue).filter(({ number }) => number > after && number <= end);
     const deleted = found.filter(({ progress }) => withProgress || progress === undefined);
-    jobs.jobs = jobs.jobs.filter((job) => !deleted.includes(job));
+    for (const letter of deleted) jobs.deleteLetter(letter);
     const kept = found.length - deleted.length;
     return { status: "deleted", count: deleted.length, kept, after: end, until: end };
   }
@@ -372,7 +373,7 @@ export class StoreModel {
   #operate(operation: TransactionOperation, moment: Moment): OperationResult {
     if (operation.type !== "enqueue" && operation.type !== "publish")
       return this.#operateOnKey(operation, moment);
-    return { status: this.jobs.operate(operation, moment), previous: undefined };
+    return this.jobs.operate(operation, moment);
   }
 
   #operateOnKey(operation: KvOperation, { index, time }: Moment): KvOperationResult {

@@ -76,6 +76,7 @@ async function writeKeys(client: KvClient): Promise<void> {
 async function addWaitingJobs(client: KvClient): Promise<void> {
   const mail = client.queue("mail");
   await mail.configure({ maxAttempts: 3, rateLimit: { max: 100, perMs: 1000 } });
+  await mail.configure({ maxWaiting: 1000, maxDeadLetters: 10 });
   await mail.pause();
   await mail.enqueue(1, { id: "first", key: "ann", priority: "high" });
   await mail.enqueue(2, { id: "blocked", key: "ann" });

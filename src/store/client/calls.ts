@@ -215,9 +215,9 @@ interface Refused {
   readonly lease?: { readonly id: LogIndex } | undefined;
 }
 
-/** Returns the error for an operation that has the status "full". */
+/** Returns the error for an operation that has the status "full". The result of a pack does not have the limit of the queue. */
 export function fullQueueError(operation: JobTarget, result: OperationResult): RaftError {
-  return rejection("RAFT_OVERLOADED", fullQueueText(operation, result));
+  return rejection("RAFT_OVERLOADED", fullQueueText(operation, result, "the maximum number of"));
 }
 
 /** Returns the error for the result of a command that the client has checked. The error names the key and the lease of `operation`. */

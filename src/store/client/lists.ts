@@ -4,6 +4,7 @@ import { readRules } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import { checkOptions, integer } from "../../raft/util/check-options.ts";
+import { FIXED_CAPACITY } from "../protocol/jobs.ts";
 import type { QueueSettings, QueueStatus, Subscription } from "../protocol/jobs.ts";
 import type { KvListedLease } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
@@ -138,7 +139,10 @@ export async function readPages<Item, Position>(
 function listedQueue(queue: QueueStatus): KvListedQueue {
   const { baseMs, maxMs, rateLimit, timeoutMs, keepJobs, keepBytes, keepMs, ...others } = queue;
   const keep = { jobs: keepJobs, bytes: keepBytes, ageMs: keepMs };
-  return { ...others, backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };
+  const settings = { backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };
+  // Members of version 0.2.0 do not send these fields.
+  const missing = "maxWaiting" in queue ? {} : { ...FIXED_CAPACITY, stoppedGroups: 0 };
+  return { ...others, ...missing, ...settings };
 }
 
 /** `now` is the cluster time in milliseconds. */

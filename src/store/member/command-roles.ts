@@ -36,6 +36,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   publish: "anyone",
   subscribe: "anyone",
   "configure-queue": "anyone",
+  "configure-capacity": "anyone",
   "pause-queue": "anyone",
   "empty-queue": "anyone",
   "remove-queue": "anyone",

@@ -477,7 +477,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     const operate = (operation: KvOperation, moment: Moment): KvOperationResult =>
       this.#keys.operate(operation, moment);
     return {
-      format: ({ version }) => (this.#format.raise(version) ? OK : INVALID),
+      format: ({ version }) => {
+        if (!this.#format.raise(version)) return INVALID;
+        return version === 2 ? this.#jobs.upgrade().then(() => OK) : OK;
+      },
       get: operate,
       put: operate,
       pack: ({ puts }, moment) => {

@@ -15,7 +15,7 @@ export const MAX_DATA_BYTES = 16_384;
 /** Maximum delay of a job in milliseconds: 100 years. */
 export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
 
-/** Number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
+/** Default number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
 export const MAX_WAITING = 100_000;
 
 /** Maximum number of jobs that the messages of one transaction add, and the maximum total length of their data. */
@@ -111,8 +111,12 @@ export type JobTarget =
   | Pick<CommandIn<typeof jobOperations, "publish">, "type" | "topic">;
 
 /** Names the queue that has refused an operation with the status "full". The text is replicated as the reason of a failed job. */
-export function fullQueueText(operation: JobTarget, result: OperationResult): string {
-  const full = "is full, with 100,000 waiting and delayed jobs: start more workers for it";
+export function fullQueueText(
+  operation: JobTarget,
+  result: OperationResult,
+  limit: string = String(("maxWaiting" in result ? result.maxWaiting : undefined) ?? "100,000"),
+): string {
+  const full = `is full, with ${limit} waiting and delayed jobs: start more workers for it`;
   if (operation.type === "enqueue")
     return `the queue ${format(operation.queue)} ${full}, or empty it`;
   const queue = format("queue" in result ? result.queue : undefined);

@@ -16,6 +16,7 @@ import {
   dataRule,
   jobIdRule,
   MAX_DELAY_MS,
+  MAX_WAITING,
   problemOfTime,
   queueRule,
   timeRules,
@@ -34,7 +35,7 @@ export const MAX_CONCURRENCY = 1_000;
 /** Maximum number of workers in one `attendance`. */
 export const MAX_ATTENDANCE = 100;
 
-/** Number of dead letters at which a queue stops to start jobs. */
+/** Default number of dead letters at which a group stops to start jobs. The jobs without a group count as one group. */
 export const MAX_DEAD_LETTERS = 1_000;
 
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
@@ -101,6 +102,23 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   keepMs: 86_400_000,
 });
 
+/** The limits for the jobs that a queue stores. They are settings from format version 2 on. */
+export interface QueueCapacity {
+  /** Number of waiting and delayed jobs from which on the queue takes no more. */
+  readonly maxWaiting: number;
+  /** Number of dead letters of one group at which this group starts no more jobs. The jobs without a group count as one group. */
+  readonly maxDeadLetters: number;
+  /** Number of dead letters of all groups at which the queue starts no more jobs. */
+  readonly maxTotalDeadLetters: number;
+}
+
+/** The limits of all queues in format version 1. */
+export const FIXED_CAPACITY: QueueCapacity = Object.freeze({
+  maxWaiting: MAX_WAITING,
+  maxDeadLetters: MAX_DEAD_LETTERS,
+  maxTotalDeadLetters: MAX_DEAD_LETTERS,
+});
+
 /** Returns the rule for the change of a setting: `undefined` keeps its value, and `null` selects its default. */
 export function changeOf<Value>(rule: Rule<Value>): Rule<Value | null | undefined> {
   const check: Rule = (name, value) => (value === null ? NO_PROBLEMS : rule(name, value));
@@ -118,6 +136,13 @@ const changeRules = Object.fromEntries(
 
 /** Changes of the settings of a queue. */
 export type SettingsChanges = Fields<typeof changeRules>;
+
+/** The rules for changes of a `QueueCapacity`. */
+export const capacityRules = {
+  maxWaiting: changeOf(integer(1, 10_000_000)),
+  maxDeadLetters: changeOf(integer(1, 100_000)),
+  maxTotalDeadLetters: changeOf(integer(1, 1_000_000)),
+};
 
 /** The number of a claim. If the worker does not have it any more, its end has no effect. */
 const claim = integer(1);
@@ -160,6 +185,13 @@ export const jobCommands = {
     fields: { queue: queueRule, ...changeRules },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "use-reserve",
+  }),
+  /** Like `configure-queue`, but can also change the limits for waiting jobs and dead letters. */
+  "configure-capacity": command({
+    fields: { queue: queueRule, ...changeRules, ...capacityRules },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "use-reserve",
+    since: 2,
   }),
   /** Stops a queue from starting jobs, or lets it continue. */
   "pause-queue": command({
@@ -434,9 +466,9 @@ export interface DeadLetterList {
 }
 
 /** A queue with its settings and the numbers of its jobs. */
-export interface QueueStatus extends QueueSettings {
+export interface QueueStatus extends QueueSettings, QueueCapacity {
   readonly name: string;
-  /** Whether the queue is paused. It also starts no jobs while it has 1,000 dead letters. */
+  /** Whether the queue is paused. It also starts no jobs while it has `maxTotalDeadLetters` dead letters. */
   readonly isPaused: boolean;
   /** Number of jobs that could run now, or that wait for another job with the same key or id. */
   readonly waiting: number;
@@ -445,6 +477,8 @@ export interface QueueStatus extends QueueSettings {
   readonly running: number;
   /** Number of dead letters. */
   readonly dead: number;
+  /** Number of groups that start no jobs, because they have `maxDeadLetters` dead letters. */
+  readonly stoppedGroups: number;
   /** Number of jobs that have finished since the queue was created. */
   readonly finished: number;
   /** Number of sagas that were undone since the queue was created. */

@@ -34,7 +34,7 @@ type StatusForJobs =
   | "added"
   /** A job with this id was already waiting, and has the new data and options now. */
   | "updated"
-  /** The queue has 100,000 waiting and delayed jobs, or the topic has 100 queues. Nothing has changed. */
+  /** The queue has the maximum number of waiting and delayed jobs, or the topic has 100 queues. Nothing has changed. */
   | "full"
   /** The number of the worker was used before. */
   | "refused"
@@ -57,6 +57,8 @@ interface KvJobResult {
   readonly previous: undefined;
   /** The queue that is full, if `publish` has the status "full". */
   readonly queue?: string;
+  /** The limit of the queue that is full, unless it is the default. */
+  readonly maxWaiting?: number;
 }
 
 /** The result of an operation, which can be a part of a transaction. */

@@ -47,6 +47,17 @@ test("store rule 52: configure changes only what it is given, and null selects t
   expect(await settle(client.listQueues())).toMatchObject([{ backoff: { maxMs: 2 * HOUR } }]);
 });
 
+test("store rule 128: configure sets the limits for waiting jobs and dead letters together with other settings", async () => {
+  await settle(queue.configure({ maxWaiting: 1, maxDeadLetters: 7, maxAttempts: 2 }));
+  await settle(queue.configure({ maxRunning: 3 }));
+  await settle(queue.enqueue(1));
+
+  await expect(settle(queue.enqueue(2))).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  expect(await settle(client.listQueues())).toMatchObject([
+    { maxWaiting: 1, maxDeadLetters: 7, maxTotalDeadLetters: 70, maxAttempts: 2, maxRunning: 3 },
+  ]);
+});
+
 test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {
   const declare = async (overlap: "skip" | "allow"): Promise<unknown> => {
     void world.client("n2").cron("report", "0 0 1 1 *", () => undefined, { overlap });

@@ -155,6 +155,16 @@ const action = fc.oneof(
     }),
   },
   {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("configure-capacity"),
+      queue,
+      maxWaiting: fc.constantFrom(undefined, null, null, 6),
+      maxDeadLetters: fc.constantFrom(undefined, null, 1, 1, 2),
+      maxTotalDeadLetters: fc.constantFrom(undefined, null, 3),
+    }),
+  },
+  {
     weight: 1,
     arbitrary: fc.record({
       type: of("subscribe"),
@@ -226,7 +236,11 @@ class Run {
 
   async #apply(command: KvCommand): Promise<Compared> {
     const { store } = this.actual;
-    const expected = this.model.apply(command, { index: store.index + 1, time: store.time });
+    const isKnown = command.type !== "configure-capacity" || this.model.formatVersion > 1;
+    const expected = this.model.apply(isKnown ? command : undefined, {
+      index: store.index + 1,
+      time: store.time,
+    });
     return [await store.apply(command), expected];
   }
 
@@ -341,6 +355,7 @@ class Run {
         delayed: count("delayed"),
         running: count("running"),
         dead: letters.length,
+        stoppedGroups: known.stopped.length,
         finished,
         undone,
       };

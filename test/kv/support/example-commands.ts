@@ -130,6 +130,19 @@ export const EXAMPLES: {
       "00 9b af636f6e6669677572652d7175657565 a1710501020392060704 d40000d40000d40000",
     ],
   ],
+  "configure-capacity": [
+    [
+      {
+        type: "configure-capacity",
+        queue: "q",
+        ...settings,
+        maxWaiting: 8,
+        maxDeadLetters: 9,
+        maxTotalDeadLetters: null,
+      },
+      "00 9e b2636f6e6669677572652d6361706163697479 a1710501020392060704 d40000d40000d40000 0809c0",
+    ],
+  ],
   "pause-queue": [
     [{ type: "pause-queue", queue: "q", isPaused: true }, "00 93 ab70617573652d7175657565 a171c3"],
   ],

@@ -16,7 +16,13 @@ import {
 } from "../../../raft/util/check-options.ts";
 import type { Rules } from "../../../raft/util/check-options.ts";
 import { MAX_DELAY_MS, queueRule } from "../../protocol/job-operations.ts";
-import { changeOf, MAX_CONCURRENCY, rateRules, settingsRules } from "../../protocol/jobs.ts";
+import {
+  capacityRules,
+  changeOf,
+  MAX_CONCURRENCY,
+  rateRules,
+  settingsRules,
+} from "../../protocol/jobs.ts";
 import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { loopOf } from "../event-loop.ts";
@@ -57,6 +63,15 @@ export interface QueueOptions {
     | undefined;
   /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
   readonly maxRunning?: number | null | undefined;
+  /** Number of waiting and delayed jobs from which on the queue refuses further ones, from 1 to 10,000,000. Default 100,000. */
+  readonly maxWaiting?: number | null | undefined;
+  /**
+   * Number of dead letters of one group at which this group starts no more jobs, from 1 to 100,000. The jobs without a group count as one
+   * group. Default 1,000.
+   */
+  readonly maxDeadLetters?: number | null | undefined;
+  /** Number of dead letters of all groups at which the queue starts no more jobs, from 1 to 1,000,000. Default: ten times `maxDeadLetters`. */
+  readonly maxTotalDeadLetters?: number | null | undefined;
   /**
    * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Starts from before the limit was set
    * do not count. Default: no limit.
@@ -108,7 +123,7 @@ export interface KvQueueStatus {
   /** Number of jobs that are not due yet, or wait for their next attempt. */
   readonly delayed: number;
   readonly running: number;
-  /** Number of dead letters. With 1,000 of them, the queue starts no jobs. */
+  /** Number of dead letters. Too many of them stop their group or the queue; see `QueueOptions.maxDeadLetters`. */
   readonly dead: number;
   /** Number of jobs that have finished since the queue was created. */
   readonly finished: number;
@@ -166,6 +181,7 @@ export const queueRules: Rules<keyof QueueOptions> = {
   rateLimit: changeOf(group(rateRules, ["max", "perMs"])),
   attemptTimeoutMs: changeOf(settingsRules.timeoutMs),
   keep: changeOf(group(keepRules)),
+  ...capacityRules,
 };
 const enqueueRules = { ...callRules, ...jobRules };
 export const workRules: Rules<keyof WorkOptions> = {
@@ -198,14 +214,20 @@ export class KvQueue<Data = unknown, Result = unknown> {
 
   /**
    * Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. Rejects
-   * like a write, and with `RAFT_INVALID_OPTION`.
+   * like a write, and with `RAFT_INVALID_OPTION`. The limits for waiting jobs and dead letters need version 0.3.0 on all members. Otherwise the
+   * call rejects with `RAFT_FORMAT_VERSION`, and changes nothing.
    */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
     const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
     const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
+    const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = settings;
+    const hasCapacity = [maxWaiting, maxDeadLetters, maxTotalDeadLetters].some(
+      (limit) => limit !== undefined,
+    );
+    const type = hasCapacity ? "configure-capacity" : "configure-queue";
     await this.#calls.call(
-      { type: "configure-queue", queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
+      { type, queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
       options,
     );
   }
@@ -214,7 +236,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
    * Adds a job. When the call has resolved, the job is replicated, and runs until it is done or a dead letter.
    *
    * `data` is plain data of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
-   * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if 100,000 jobs of the queue are waiting or delayed.
+   * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if `maxWaiting` jobs of the queue are waiting or delayed.
    */
   async enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
     checkOptions(options, enqueueRules);

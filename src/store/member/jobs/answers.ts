@@ -15,7 +15,7 @@ import { lengthOfJob, MAX_ANSWER_LENGTH } from "../../state/jobs/dead-letters.ts
 import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
 import { JobLookups } from "./lookups.ts";
 import type { JobsState } from "./lookups.ts";
-import { keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/records.ts";
+import { capacityOf, keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/records.ts";
 import type { JobRecords, Queue } from "../../state/jobs/records.ts";
 
 /** The queues that are subscribed to each topic. */
@@ -161,5 +161,7 @@ function statusOf(queue: Readonly<Queue>): QueueStatus {
     keepJobs,
     keepBytes,
     keepMs,
+    ...capacityOf(queue),
+    stoppedGroups: queue.stoppedGroups ?? 0,
   };
 }

@@ -1,8 +1,7 @@
 /** Warnings about queues that are about to stop, or that no worker uses. They are not replicated, and only the leader logs them. */
 
 import { format } from "../../../raft/util/check-options.ts";
-import { MAX_WAITING } from "../../protocol/job-operations.ts";
-import { MAX_DEAD_LETTERS } from "../../protocol/jobs.ts";
+import { capacityOf } from "../../state/jobs/records.ts";
 import type { JobRecords, Queue } from "../../state/jobs/records.ts";
 
 /** The parts of a limit at which the leader warns. */
@@ -77,8 +76,12 @@ function isAlone({ workers, waiting, isPaused }: Readonly<Queue>): boolean {
   return workers === 0 && waiting > 0 && !isPaused;
 }
 
-function severityOf({ waiting, delayed, dead }: Readonly<Queue>): number {
-  return levelOf((waiting + delayed) / MAX_WAITING) + levelOf(dead / MAX_DEAD_LETTERS);
+function severityOf(queue: Readonly<Queue>): number {
+  const { waiting, delayed, dead, stoppedGroups = 0 } = queue;
+  const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = capacityOf(queue);
+  // All dead letters may belong to one group.
+  const ofDead = levelOf(dead / maxDeadLetters) + levelOf(dead / maxTotalDeadLetters);
+  return levelOf((waiting + delayed) / maxWaiting) + ofDead + stoppedGroups;
 }
 
 function levelOf(part: number): number {
@@ -88,18 +91,19 @@ function levelOf(part: number): number {
 }
 
 function problemsOf(queue: Readonly<Queue>, isForgotten: boolean): readonly string[] {
-  const { waiting, delayed, dead } = queue;
+  const { waiting, delayed, dead, stoppedGroups = 0 } = queue;
+  const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = capacityOf(queue);
   const problems: string[] = [];
-  if (levelOf((waiting + delayed) / MAX_WAITING) > 0) {
-    const limit = `From ${MAX_WAITING} on, it refuses jobs, and its topics refuse all messages`;
+  if (levelOf((waiting + delayed) / maxWaiting) > 0) {
+    const limit = `From ${maxWaiting} on, it refuses jobs, and its topics refuse all messages`;
     const advice = 'start more workers, or use "quorate jobs empty"';
     problems.push(`has ${waiting + delayed} waiting and delayed jobs. ${limit}: ${advice}`);
   }
-  if (levelOf(dead / MAX_DEAD_LETTERS) > 0) {
+  if (levelOf(dead / Math.min(maxDeadLetters, maxTotalDeadLetters)) > 0) {
     const advice = 'use "quorate jobs redrive" or "quorate jobs delete-dead"';
-    problems.push(
-      `has ${dead} dead letters. From ${MAX_DEAD_LETTERS} on, it starts no jobs: ${advice}`,
-    );
+    const ofGroup = `A group stops at ${maxDeadLetters}, and so do the jobs without a group (stopped groups: ${stoppedGroups}). `;
+    const limits = `${maxDeadLetters < maxTotalDeadLetters ? ofGroup : ""}From ${maxTotalDeadLetters} on, it starts no jobs`;
+    problems.push(`has ${dead} dead letters. ${limits}: ${advice}`);
   }
   if (isForgotten) {
     const advice = 'start a worker, or use "quorate jobs remove" if the queue is no longer needed';

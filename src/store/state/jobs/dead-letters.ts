@@ -1,9 +1,12 @@
 /** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
 
-import type { Table, Tables } from "../../../raft/interfaces/tables.ts";
+import type { Table } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/protocol/responses.ts";
+import type { Steps } from "../../../raft/util/promises.ts";
 import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import type { Capacities } from "./capacity.ts";
 import { contentOf, keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 
@@ -40,8 +43,12 @@ interface Namesakes {
 export class DeadLetters {
   readonly #letters: Table<Letter>;
   readonly #ids: Table<Namesakes>;
+  readonly #tables: UndoableTables;
+  readonly #capacities: Capacities;
 
-  constructor(tables: Tables) {
+  constructor(tables: UndoableTables, capacities: Capacities) {
+    this.#tables = tables;
+    this.#capacities = capacities;
     this.#letters = tables.table("dead-letters", plainCodec());
     this.#ids = tables.table("dead-letter-ids", plainCodec());
   }
@@ -72,6 +79,7 @@ export class DeadLetters {
     const previous = this.#letters.get(previousKey);
     if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
       this.delete(queue, previousKey, previous);
+    this.#capacities.countDead(queue, job.group, 1);
     queue.dead += 1;
     queue.deaths += 1;
     const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
@@ -122,7 +130,7 @@ export class DeadLetters {
     }
   }
 
-  delete(queue: Queue, key: string, { id }: Letter): void {
+  delete(queue: Queue, key: string, { id, group }: Letter): void {
     const jobKey = keyOfJob(queue.name, id);
     const deleted = positionOf(key);
     const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
@@ -131,16 +139,22 @@ export class DeadLetters {
     else this.#ids.delete(jobKey);
     this.#letters.delete(key);
     queue.dead -= 1;
+    this.#capacities.countDead(queue, group, -1);
   }
 
-  /** Deletes all dead letters with this id, without reading them. */
-  deleteAll(queue: Queue, id: string): void {
-    const jobKey = keyOfJob(queue.name, id);
+  /** Deletes all dead letters with this id. `open` returns the record of their queue. The caller must hold no draft. */
+  *deleteAll(open: () => Queue, id: string): Steps {
+    const { name } = open();
+    const jobKey = keyOfJob(name, id);
     const positions = this.#ids.get(jobKey)?.positions;
     if (positions === undefined) return;
-    for (const position of positions) this.#letters.delete(letterKey(queue.name, position));
+    for (const key of positions.map((position) => letterKey(name, position))) {
+      this.#capacities.countDead(open(), this.#letters.get(key)?.group, -1);
+      this.#letters.delete(key);
+      yield this.#tables.makeRoom();
+    }
     this.#ids.delete(jobKey);
-    queue.dead -= positions.length;
+    open().dead -= positions.length;
   }
 
   /** Returns the dead letters after a position. `deaths`: number of jobs that have become dead letters in this queue. */

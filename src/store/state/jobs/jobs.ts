@@ -9,7 +9,6 @@ import { holderOf } from "../../util/holders.ts";
 import { runSteps } from "../../../raft/util/promises.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
 import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
-import { MAX_WAITING } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobOperation } from "../../protocol/job-operations.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { ADDED, FULL, LOST, NOT_FOUND, OK, UPDATED } from "../../protocol/results.ts";
@@ -25,6 +24,7 @@ import type { Handlers, Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { Backlog, isInLine } from "./backlog.ts";
+import { Capacities, DEFAULT_CAPACITY, refusalBy } from "./capacity.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { FinishedJobs } from "./finished.ts";
 import type { Ending } from "./finished.ts";
@@ -96,6 +96,7 @@ export class Jobs {
   /** The names of the queues that are subscribed to each topic. */
   readonly topics: Table<readonly string[]>;
   readonly #backlog: Backlog;
+  readonly #capacities: Capacities;
   readonly #removal: QueueRemoval;
   readonly #workers: Workers;
   readonly #suspects: Suspects;
@@ -114,7 +115,8 @@ export class Jobs {
     this.#tables = tables;
     this.#touched = tables.agenda("touched-queues");
     this.records = new JobRecords(tables);
-    this.deadLetters = new DeadLetters(tables);
+    this.#capacities = new Capacities(tables, this.records);
+    this.deadLetters = new DeadLetters(tables, this.#capacities);
     this.finished = new FinishedJobs(tables);
     this.topics = tables.table("topics", plainCodec());
     this.appointments = new Deadlines(tables, "appointments");
@@ -146,6 +148,19 @@ export class Jobs {
         changeSettings(this.#openQueue(queue, moment), settings);
         return OK;
       },
+      "configure-capacity": async (command, moment) => {
+        const {
+          type: _,
+          queue,
+          maxWaiting,
+          maxDeadLetters,
+          maxTotalDeadLetters,
+          ...settings
+        } = command;
+        changeSettings(this.#openQueue(queue, moment), settings);
+        await this.#capacities.change(queue, { maxWaiting, maxDeadLetters, maxTotalDeadLetters });
+        return OK;
+      },
       "pause-queue": ({ queue, isPaused }, moment) => {
         // A misspelled name must not create a queue.
         if (this.records.queues.get(queue) === undefined) return NOT_FOUND;
@@ -168,20 +183,38 @@ export class Jobs {
       "cancel-job": ({ queue, id }, moment) =>
         this.withdraw(keyOfJob(queue, id), "cancelled", moment) ? OK : NOT_FOUND,
       reschedule: (command, moment) => this.#reschedule(command, moment),
-      "delete-job": (command, moment) => this.#delete(command, moment),
+      "delete-job": (command, moment) => runSteps(this.#delete(command, moment)),
       "delete-dead-letters": (command, moment) => this.#deleteDeadLetters(command, moment),
       "empty-queue": (command, moment) =>
         this.#removal.empty(command, (jobKey, isWhole) => {
           if (isWhole) this.withdraw(jobKey, "deleted", moment);
           else this.#deleteSuccessor(this.#openQueue(command.queue, moment), jobKey);
         }),
-      "remove-queue": ({ queue }) => {
+      "remove-queue": async ({ queue }) => {
         this.#touched.add(queue);
+        await this.#capacities.change(queue, DEFAULT_CAPACITY);
         this.finished.clear(queue);
         return this.#removal.remove(queue);
       },
       subscribe: (command) => this.#subscribe(command),
     };
+  }
+
+  /** Must be called when the format version has become 2. Counts the dead letters of all groups. */
+  async upgrade(): Promise<void> {
+    const { queues } = this.records;
+    // A range has only saved records.
+    queues.save();
+    for await (const [name, { dead }] of queues.range({})) {
+      queues.linked(name).capacity = {};
+      await this.#tables.makeRoom();
+      if (dead === 0) continue;
+      this.#touched.add(name);
+      for await (const [, { group }] of this.deadLetters.after(name, 0)) {
+        this.#capacities.countDead(queues.linked(name), group, 1);
+        await this.#tables.makeRoom();
+      }
+    }
   }
 
   /** Returns whether there is a job with this id that has not ended. */
@@ -307,14 +340,17 @@ export class Jobs {
     if (found !== undefined) return found;
     const queue = newQueue(name, time);
     queue.deaths = this.#removal.deaths;
+    if (this.#format.version > 1) queue.capacity = {};
     this.records.queues.add(name, queue);
     return queue;
   }
 
   #publish({ topic, id, data, nonce }: KvCommand<"publish">, moment: Moment): ResultOf<"publish"> {
     const queues = this.topics.get(topic) ?? [];
-    const full = queues.find((name) => isFull(this.records.queues.get(name)));
-    if (full !== undefined) return { ...FULL, queue: full };
+    for (const queue of queues) {
+      const refusal = refusalBy(this.records.queues.get(queue));
+      if (refusal !== undefined) return { ...refusal, queue };
+    }
     for (const queue of queues) this.#enqueue({ queue, id, data, nonce }, moment);
     return OK;
   }
@@ -337,7 +373,8 @@ export class Jobs {
     const isHighest = id > queue.highestId;
     const found = isHighest ? undefined : this.records.jobs.get(jobKey);
     const isUpdated = found !== undefined && this.#update(queue, jobKey, operation, moment);
-    if (!isUpdated && isFull(queue)) return FULL;
+    const refusal = isUpdated ? undefined : refusalBy(queue);
+    if (refusal !== undefined) return refusal;
     if (isHighest) queue.highestId = id;
     else this.deadLetters.supersede(queue, jobKey);
     if (isUpdated) return UPDATED;
@@ -592,10 +629,10 @@ export class Jobs {
     return { status: "redriven", count, after: last, until: end };
   }
 
-  #delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): ResultOf<"delete-job"> {
+  *#delete({ queue, id }: KvCommand<"delete-job">, moment: Moment): Steps<ResultOf<"delete-job">> {
     const jobKey = keyOfJob(queue, id);
     const hasEnded = this.finished.delete(queue, id) || this.deadLetters.has(jobKey);
-    if (hasEnded) this.deadLetters.deleteAll(this.#openQueue(queue, moment), id);
+    if (hasEnded) yield* this.deadLetters.deleteAll(() => this.#openQueue(queue, moment), id);
     return this.withdraw(jobKey, "deleted", moment) || hasEnded ? OK : NOT_FOUND;
   }
 
@@ -632,8 +669,4 @@ function dueTimeOf(
 function endingOf(end: Extract<JobEnd, { readonly type: "done" | "undone" }>): Ending {
   if (end.type === "undone") return { state: "undone" };
   return { state: "done", result: end.result, resultProblem: end.resultProblem };
-}
-
-function isFull(queue: Readonly<Queue> | undefined): boolean {
-  return queue !== undefined && queue.waiting + queue.delayed >= MAX_WAITING;
 }

@@ -5,12 +5,15 @@
 
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import { appendTo, removeFrom } from "../linked-records.ts";
-import type { LinkedList, Relink } from "../linked-records.ts";
-import { isSuspect } from "./records.ts";
+import type { LinkedList, Links, Relink } from "../linked-records.ts";
+import { isSuspect, keyOfJob } from "./records.ts";
 import type { Job, JobRecords, Lane, Level, Queue } from "./records.ts";
 
 /** One of so many jobs that a queue starts is from the priority whose next job is ready for the longest time. */
 const OLDEST_EVERY = 8;
+
+/** Identifies a lane. */
+type LaneId = Pick<Job, "queue" | "priority" | "group">;
 
 export class ReadyJobs {
   readonly #records: JobRecords;
@@ -63,42 +66,62 @@ export class ReadyJobs {
     return lane;
   }
 
+  /** Takes the lanes of a group out of their turns, or gives them the last turn. */
+  setStopped(queue: Queue, group: string | undefined, isStopped: boolean): void {
+    for (const priority of PRIORITIES) {
+      const id = { queue: queue.name, priority, group };
+      const lane =
+        group === undefined ? levelOf(queue, id) : this.#records.groups.open(keyOfGroup(id));
+      if (lane === undefined) continue;
+      this.#leaveLine(queue, id);
+      lane.isStopped = isStopped;
+      this.#lineUp(queue, id, lane);
+    }
+  }
+
   /** Returns the lane of a job. Creates that of a group if it has none. */
   #laneOf(queue: Queue, job: Job): Lane {
     if (job.group === undefined) return levelOf(queue, job);
     const key = keyOfGroup(job);
     const found = this.#records.groups.open(key);
     if (found !== undefined) return found;
-    const group = {
+    const dead = queue.stoppedGroups
+      ? this.#records.deadGroups.get(keyOfJob(queue.name, job.group))
+      : undefined;
+    const group: Lane & Links = {
       first: undefined,
       last: undefined,
       turn: 0,
       previous: undefined,
       next: undefined,
     };
+    if (dead?.isStopped === true) group.isStopped = true;
     this.#records.groups.add(key, group);
     return group;
   }
 
   /** Gives the lane of a job the last turn. */
-  #lineUp(queue: Queue, job: Job, lane: Lane): void {
+  #lineUp(queue: Queue, job: LaneId, lane: Lane): void {
+    if (lane.isStopped === true) return;
     const level = levelOf(queue, job);
     lane.turn = level.turns += 1;
     if (job.group === undefined) return;
     Object.assign(lane, appendTo(level.groups, keyOfGroup(job), this.#relinkGroup));
   }
 
-  #leaveLine(queue: Queue, job: Job): void {
+  #leaveLine(queue: Queue, job: LaneId): void {
     if (job.group === undefined) return;
     const key = keyOfGroup(job);
-    removeFrom(levelOf(queue, job).groups, key, this.#records.groups.read(key), this.#relinkGroup);
+    const lane = this.#records.groups.read(key);
+    if (lane.isStopped !== true)
+      removeFrom(levelOf(queue, job).groups, key, lane, this.#relinkGroup);
   }
 
   /** Returns the key of the first job in the lane whose turn it is. */
   #nextOf(level: Level): string | undefined {
     if (level.groups.first === undefined) return level.first;
     const group = this.#records.groups.read(level.groups.first);
-    return level.first !== undefined && level.turn < group.turn ? level.first : group.first;
+    return isWaiting(level) && level.turn < group.turn ? level.first : group.first;
   }
 
   #oldest(queue: Queue): Level | undefined {
@@ -120,8 +143,12 @@ export class ReadyJobs {
 }
 
 /** Returns whether a job of this priority can start. */
-export function hasJobs({ first, groups }: Level): boolean {
-  return first !== undefined || groups.first !== undefined;
+export function hasJobs(level: Level): boolean {
+  return isWaiting(level) || level.groups.first !== undefined;
+}
+
+function isWaiting({ first, isStopped }: Lane): boolean {
+  return first !== undefined && isStopped !== true;
 }
 
 /** Returns the list of suspects, which the caller can change. It is a copy, because the saved record of the queue has the same object. */
@@ -131,12 +158,12 @@ function openSuspects(queue: Queue): LinkedList {
   return suspects;
 }
 
-function levelOf(queue: Queue, { priority }: Job): Level {
+function levelOf(queue: Queue, { priority }: LaneId): Level {
   const level = queue.ready[PRIORITIES.indexOf(priority)];
   if (level === undefined) throw new RangeError(`unknown priority ${priority}`);
   return level;
 }
 
-function keyOfGroup({ queue, priority, group }: Job): string {
+function keyOfGroup({ queue, priority, group }: LaneId): string {
   return `${queue}\0${priority}\0${group}`;
 }

@@ -1,9 +1,11 @@
 /** The records of queues, jobs and workers. */
 
+import type { Table } from "../../../raft/interfaces/tables.ts";
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
+import { DEFAULT_SETTINGS, FIXED_CAPACITY } from "../../protocol/jobs.ts";
 import type {
+  QueueCapacity,
   QueueSettings,
   QueueStatus,
   SagaPosition,
@@ -20,8 +22,14 @@ type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
 const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
 
+/** By default, a queue stops if it has as many dead letters as this number of stopped groups. */
+const GROUPS_IN_TOTAL = 10;
+
+/** The parts of the status of a queue that its record does not have in the same form. */
+type Derived = "freeWorkers" | "stoppedGroups" | keyof QueueCapacity;
+
 /** A queue. It exists from the first command that names it, until it is removed. */
-export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
+export interface Queue extends Mutable<Omit<QueueStatus, Derived>>, Pace {
   /** For each priority, the jobs that can start now. */
   readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
@@ -34,6 +42,9 @@ export interface Queue extends Mutable<Omit<QueueStatus, "freeWorkers">>, Pace {
   deaths: number;
   /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
   wakeAt: number;
+  /** The limits that were configured. From format version 2 on, each queue has this field, and counts its dead letters by group. */
+  capacity?: { readonly [Name in keyof QueueCapacity]?: number | undefined };
+  stoppedGroups?: number;
   /** The suspects that can start; see `suspects.ts`. */
   suspects?: Readonly<LinkedList>;
   hold?: Hold | undefined;
@@ -55,6 +66,14 @@ export interface Hold {
 export interface Lane extends LinkedList {
   /** The lane of a priority that has jobs and the lowest turn starts the next job. */
   turn: number;
+  /** Whether its group has too many dead letters. It has no turn then. */
+  isStopped?: boolean;
+}
+
+/** The dead letters of a group. */
+export interface DeadGroup {
+  readonly dead: number;
+  readonly isStopped: boolean;
 }
 
 /** The jobs of a priority that can start. The level itself is the lane of those without a group. */
@@ -238,6 +257,8 @@ export class JobRecords {
   readonly keys: Drafts<LinkedList>;
   /** The lanes of the groups that have jobs which can start. */
   readonly groups: Drafts<Lane & Links>;
+  /** The groups that have dead letters. The jobs without a group have the name "". */
+  readonly deadGroups: Table<DeadGroup>;
 
   constructor(tables: UndoableTables) {
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
@@ -246,6 +267,7 @@ export class JobRecords {
     this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
     this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
     this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
+    this.deadGroups = tables.table("dead-letter-groups", plainCodec());
   }
 }
 
@@ -267,6 +289,15 @@ export function changeSettings(settings: QueueSettings, changes: SettingsChanges
   // The old maximum must not take away the effect of a longer back-off.
   if (changes.maxMs === undefined)
     Object.assign(settings, { maxMs: Math.max(settings.maxMs, changes.baseMs ?? 0) });
+}
+
+/** Returns the limits for the waiting jobs and the dead letters of a queue. */
+export function capacityOf({ capacity }: Pick<Queue, "capacity">): QueueCapacity {
+  if (capacity === undefined) return FIXED_CAPACITY;
+  const { maxWaiting = FIXED_CAPACITY.maxWaiting, maxDeadLetters = FIXED_CAPACITY.maxDeadLetters } =
+    capacity;
+  const { maxTotalDeadLetters = GROUPS_IN_TOTAL * maxDeadLetters } = capacity;
+  return { maxWaiting, maxDeadLetters, maxTotalDeadLetters };
 }
 
 /** Returns the limits that apply to a job: its own, or else those of its queue. */

@@ -1,7 +1,6 @@
 /** Decides when a queue may start its next job, and how long a job waits after a failed attempt. All times are cluster time. */
 
 import { crc32 } from "node:zlib";
-import { MAX_DEAD_LETTERS } from "../../protocol/jobs.ts";
 import type { QueueSettings, QueueStatus } from "../../protocol/jobs.ts";
 
 /** Number of jobs that a queue runs at first. The limit doubles every second. */
@@ -35,16 +34,15 @@ export interface Pace {
   failures: number;
 }
 
-type PacedQueue = Pace &
-  Pick<QueueStatus, "isPaused" | "dead" | "running" | "maxRunning" | "rateLimit">;
+type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning" | "rateLimit">;
 
 /**
  * Returns the first time at which a queue with jobs and free workers may start another job. It is not after `time` if the queue may do so
  * now, and `Infinity` if this depends on more than time. If nothing has finished for a while, the queue begins with few jobs again.
  */
 export function nextStart(queue: PacedQueue, time: number): number {
-  const { isPaused, dead, running, maxRunning } = queue;
-  if (isPaused || dead >= MAX_DEAD_LETTERS || running >= maxRunning) return Infinity;
+  const { isPaused, running, maxRunning } = queue;
+  if (isPaused || running >= maxRunning) return Infinity;
   const pacedAt = nextPacedStart(queue);
   if (pacedAt > time) return pacedAt;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > MAX_IDLE_MS) queue.rampSince = time;

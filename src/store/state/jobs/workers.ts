@@ -11,7 +11,7 @@ import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { nextStart, onStart } from "./retries-and-rates.ts";
 import { hasJobs } from "./ready.ts";
-import { keyOfWorker } from "./records.ts";
+import { capacityOf, keyOfWorker } from "./records.ts";
 import type { JobRecords, Queue, Worker } from "./records.ts";
 
 /** A job that its worker does not run any more. It is in no list, so the caller must add or delete it. */
@@ -162,6 +162,7 @@ export class Workers {
 
   /** Returns whether the limits of a queue allow a start. If they allow it later, the queue is looked at again then. */
   mayStart(queue: Queue, time: number): boolean {
+    if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return false;
     const startAt = nextStart(queue, time);
     if (startAt > time) this.#wake(queue, startAt);
     return startAt <= time;

@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { fieldsOfJob } from "../../dashboard/jobs.ts";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
-import { connect, MAX_DEAD_LETTERS } from "../../../index.ts";
+import { connect } from "../../../index.ts";
 import type { JobState, KvClient, KvJobInfo, KvListedQueue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
@@ -108,7 +108,9 @@ const QUEUE_HEADINGS = [
 function stateOf(queue: KvListedQueue): string {
   const { isPaused, dead: deadLetters, running, freeWorkers, waiting, rateLimit } = queue;
   if (isPaused) return "paused";
-  if (deadLetters >= MAX_DEAD_LETTERS) return "too many dead letters";
+  if (deadLetters >= queue.maxTotalDeadLetters) return "too many dead letters";
+  if (queue.stoppedGroups > 0)
+    return `too many dead letters in ${queue.stoppedGroups === 1 ? "1 group" : `${queue.stoppedGroups} groups`}`;
   if (running === 0 && freeWorkers === 0) return "no workers";
   if (rateLimit === undefined || waiting === 0) return "active";
   return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;

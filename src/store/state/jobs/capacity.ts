@@ -1,0 +1,69 @@
+/** The limits for the waiting jobs and the dead letters of queues. A group that has too many dead letters stops only itself. */
+
+import type { KvCommand } from "../../protocol/commands.ts";
+import type { QueueCapacity } from "../../protocol/jobs.ts";
+import { FULL } from "../../protocol/results.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import { ReadyJobs } from "./ready.ts";
+import { capacityOf, keyOfJob } from "./records.ts";
+import type { JobRecords, Queue } from "./records.ts";
+
+type Changes = Pick<KvCommand<"configure-capacity">, keyof QueueCapacity>;
+
+/** The changes that select all defaults. */
+export const DEFAULT_CAPACITY: Changes = {
+  maxWaiting: null,
+  maxDeadLetters: null,
+  maxTotalDeadLetters: null,
+};
+
+/** If a queue takes no more jobs, returns the result for a further one. */
+export function refusalBy(queue: Readonly<Queue> | undefined): typeof FULL | undefined {
+  if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting)
+    return undefined;
+  const maxWaiting = queue.capacity?.maxWaiting;
+  return maxWaiting === undefined ? FULL : Object.assign({ maxWaiting }, FULL);
+}
+
+export class Capacities {
+  readonly #tables: UndoableTables;
+  readonly #records: JobRecords;
+  readonly #ready: ReadyJobs;
+
+  constructor(tables: UndoableTables, records: JobRecords) {
+    this.#tables = tables;
+    this.#records = records;
+    this.#ready = new ReadyJobs(records);
+  }
+
+  /** Changes the limits that are given, if the queue exists and has any. `null` selects the default. The caller must hold no draft. */
+  async change(name: string, changes: Changes): Promise<void> {
+    const { queues, deadGroups } = this.#records;
+    const queue = queues.open(name);
+    if (queue?.capacity === undefined) return;
+    const before = capacityOf(queue);
+    for (const [limit, value] of Object.entries(changes))
+      if (value !== undefined) queue.capacity = { ...queue.capacity, [limit]: value ?? undefined };
+    if (capacityOf(queue).maxDeadLetters === before.maxDeadLetters) return;
+    const start = keyOfJob(name, "");
+    for await (const [key] of deadGroups.range({ start, end: `${name}\x01` })) {
+      this.countDead(queues.linked(name), key.slice(start.length) || undefined, 0);
+      await this.#tables.makeRoom();
+    }
+  }
+
+  /** Adds to the number of dead letters of a group. Stops the group, or lets it continue. */
+  countDead(queue: Queue, group: string | undefined, added: number): void {
+    if (queue.capacity === undefined) return;
+    const { deadGroups } = this.#records;
+    const key = keyOfJob(queue.name, group ?? "");
+    const before = deadGroups.get(key) ?? { dead: 0, isStopped: false };
+    const dead = before.dead + added;
+    const isStopped = dead >= capacityOf(queue).maxDeadLetters;
+    if (dead === 0) deadGroups.delete(key);
+    else deadGroups.set(key, { dead, isStopped });
+    if (isStopped === before.isStopped) return;
+    queue.stoppedGroups = (queue.stoppedGroups ?? 0) + (isStopped ? 1 : -1);
+    this.#ready.setStopped(queue, group, isStopped);
+  }
+}
