@@ -99,12 +99,13 @@ export async function* register(process: Process): AsyncGenerator<Step, Step> {
     service = await store.service(SERVICE, { timeoutMs });
     const endAt = isStaying ? Infinity : clock.now() + rng.below(2 * LEASE_TTL_MS);
     do {
-      yield lookAt(service);
+      yield { ...lookAt(service), listed: key };
       await pause(clock, rng.below(1000), ending);
     } while (clock.now() < endAt && !ending.aborted);
     const isKnown = (): boolean => service?.instances.get(address)?.load === 2;
     if (isStaying && !(await comesTrue(process, isKnown)))
       note(broken("L13", "is not registered with its current load"));
+    note({ ...says("is still registered"), listed: key });
     if (rng.chance(200_000)) {
       process.kill();
       return says("dies");

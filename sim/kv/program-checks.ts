@@ -1,7 +1,7 @@
 /**
  * Compares what programs see and believe with the model of the store. S32: a holder has its lock, and not too many others have it. S33: a
  * copy of some keys equals the store at one log index, which never decreases. S34: a transaction takes effect as often as its caller is
- * told. L12: a program that has released everything owns nothing.
+ * told. S57: an instance stays in the registry unless its lease expires. L12: a program that has released everything owns nothing.
  */
 
 import type { LogIndex } from "../../src/raft/core/types.ts";
@@ -44,6 +44,8 @@ export class ProgramChecks {
     report("S32", this.#problemOfRelease(step.released));
     report("S33", step.view && this.#problemOfView(client, step.view));
     report("S33", step.owns && this.#problemOfOwner(step.owns));
+    if (step.listed !== undefined && this.#store.givenUp.has(step.listed))
+      report("S57", "was missing in the registry, although its lease had not expired");
     report("S34", step.counted && this.#problemOfCount(step.counted));
     report("L12", step.idle && this.#leftOverOf(step.idle));
   }

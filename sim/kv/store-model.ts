@@ -60,6 +60,8 @@ export class StoreModel {
   readonly locks: NaiveLocks;
   readonly jobs: NaiveJobs;
   readonly schedules: NaiveSchedules;
+  /** The keys that their own client has taken away from a lease, or whose lease it has ended. */
+  readonly givenUp = new Set<string>();
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
   /** The sender of the current command. */
@@ -119,9 +121,12 @@ export class StoreModel {
     this.jobs.expire(this.locks.expire(moment), moment);
     this.#removeEnded(moment);
     assignJobs(this.jobs, moment);
+    const isOwnEnd = command?.type === "end-lease" && !this.#isForeign(command.lease);
+    const leased = isOwnEnd || command?.type === "compare-and-set" ? [...this.ends.keys()] : [];
     const answer = command === undefined ? INVALID : this.#executeIfAllowed(command, moment);
     // A command can end a lease, too.
     this.#removeEnded(moment);
+    for (const key of leased) if (!this.ends.has(key)) this.givenUp.add(key);
     assignJobs(this.jobs, moment);
     return answer;
   }

@@ -13,7 +13,7 @@ import type { Rule, Rules } from "../../raft/util/check-options.ts";
 import { nameAfter } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { LeasedKey } from "./leases.ts";
-import type { ClientLease, ClientLeases } from "./leases.ts";
+import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
 import type { Scope } from "../../raft/util/scope.ts";
 
 /** Options for `register`. */
@@ -77,6 +77,11 @@ class Registration implements KvRegistration {
   readonly #load: () => number;
   /** The last valid load. */
   #lastLoad: number;
+  /**
+   * The key under the present lease, and before it the keys under up to two lost leases. The members may still have such a lease, because their
+   * time stands still without a leader. The client ends it when its last use ends, so that must wait until a new lease has the key.
+   */
+  readonly #held: { readonly key: LeasedKey; readonly use: LeaseUse }[] = [];
   readonly #ending = new AbortController();
   readonly #ended: Promise<void>;
   #onRegistered: () => void = () => undefined;
@@ -88,7 +93,9 @@ class Registration implements KvRegistration {
     this.#load = load;
     this.#lastLoad = checkedLoad(load);
     this.registered = new Promise((resolve) => (this.#onRegistered = resolve));
-    this.#ended = leases.repeat(this.#ending.signal, (scope) => this.#run(scope));
+    this.#ended = leases
+      .repeat(this.#ending.signal, (scope) => this.#run(scope))
+      .then(() => this.#remove());
   }
 
   release(): Promise<void> {
@@ -114,6 +121,7 @@ class Registration implements KvRegistration {
   async #keep(lease: ClientLease, ending: AbortSignal): Promise<void> {
     const key = new LeasedKey(lease, this.#key);
     const use = lease.use();
+    if (this.#held.push({ key, use }) > 3) this.#held.splice(1, 1)[0]?.use.end();
     const term = use.scope.endWith(ending);
     let reported: number | undefined;
     while (!term.hasEnded) {
@@ -121,12 +129,19 @@ class Registration implements KvRegistration {
       const isDue = this.#lastLoad !== reported || (await key.isMissing(term.signal));
       if (isDue) await key.set(this.#lastLoad, term.signal);
       reported = this.#lastLoad;
-      if (!lease.isLost()) this.#onRegistered();
+      if (lease.isLost()) return;
+      for (const former of this.#held.splice(0, this.#held.length - 1)) former.use.end();
+      this.#onRegistered();
       await term.sleep(REPORT_MS);
       this.#measure();
     }
-    await key.delete();
-    use.end();
+  }
+
+  async #remove(): Promise<void> {
+    for (const { key, use } of this.#held.splice(0)) {
+      await key.delete();
+      use.end();
+    }
   }
 
   #measure(): void {

@@ -66,6 +66,46 @@ test("store rule 27: an instance is registered again after a long time without a
   expect(members.valueOf(KEY)).toBe(0);
 });
 
+test.each([16_000, 120_000])(
+  "store rule 27: instances stay listed at every moment after %i ms without a leader, and the old lease ends",
+  async (outageMs) => {
+    const { clock, members, client } = start();
+    const keys = [KEY, KEY.replace(":80", ":81")];
+    for (const port of [80, 81])
+      void client.register("thumbnails", { address: `10.0.0.7:${port}` });
+    await clock.advance(10);
+    members.stopLeader();
+    await clock.advance(outageMs);
+    const seen: unknown[] = [];
+    const commands: string[] = [];
+    members.fateOf = (name) => {
+      commands.push(name);
+      seen.push(...keys.map((key) => members.valueOf(key)));
+      return "done";
+    };
+
+    members.startLeader();
+    await clock.advance(30_000);
+
+    expect(new Set(seen)).toEqual(new Set([0]));
+    expect(commands.filter((name) => name === "end-lease")).toHaveLength(1);
+  },
+);
+
+test("an instance that is released without a leader is removed when the cluster is back", async () => {
+  const { clock, members, client } = start();
+  const registration = client.register("thumbnails", { address: "10.0.0.7:80" });
+  await clock.advance(10);
+  members.stopLeader();
+  await clock.advance(20_000);
+
+  await clock.settle((await registration).release());
+  members.startLeader();
+  await clock.advance(2000);
+
+  expect(members.valueOf(KEY)).toBeUndefined();
+});
+
 test("an instance reports its load every 5 seconds, if it has changed", async () => {
   const { clock, members, client } = start();
   let load = 3;
