@@ -77,7 +77,9 @@ export type TablesSeen<Definition extends Machine> = {
 /** The argument of `atEnd`. */
 export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
   /** All jobs that have failed for the last time. */
-  readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt"> & { readonly queue: string })[];
+  readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt" | "stack"> & {
+    readonly queue: string;
+  })[];
 }
 
 /** The options for any type of model. */

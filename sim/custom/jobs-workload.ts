@@ -12,7 +12,7 @@ import { newOperation } from "../engine/trace.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { connect } from "../kv/client-process.ts";
 import type { ClientProcess } from "../kv/client-process.ts";
-import { FINISH_MS, LEASE_TTL_MS } from "../kv/process.ts";
+import { FINISH_MS, LEASE_TTL_MS, withoutFrames } from "../kv/process.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../schedule/leases.ts";
 import type { ClientPlan } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
@@ -222,7 +222,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
         // `work` rejects until all members support queues.
         await process.store
           .queue(queue)
-          .work(run, options)
+          .work(withoutFrames(run), options)
           .catch(() => undefined);
         if (!signal.aborted) await sleep(process.clock, 100);
       }

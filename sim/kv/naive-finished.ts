@@ -11,7 +11,11 @@ import type {
 type Named = { readonly queue: string; readonly id: string };
 type Shown = Named &
   Pick<JobStatus, "data" | "key" | "group" | "attempt" | "error"> &
-  Partial<Pick<JobStatus, "report">> & { readonly saga?: SagaPosition | undefined };
+  Partial<Pick<JobStatus, "report">> & {
+    readonly saga?: SagaPosition | undefined;
+    readonly failed?:
+      { readonly reasons: readonly string[]; readonly stack: string | undefined } | undefined;
+  };
 type Result = Pick<JobStatus, "result" | "resultProblem">;
 type Kept = Shown & Result & Pick<JobStatus, "state" | "time">;
 
@@ -19,11 +23,11 @@ export class NaiveFinished {
   jobs: readonly Kept[] = [];
 
   add(job: Shown, state: FinishedState, { time }: Moment, end: Result = {}): void {
-    const { queue, id, data, key, group, attempt, report } = job;
+    const { queue, id, data, key, group, attempt, report, failed } = job;
     const error = job.saga?.cause ?? job.error;
     const { result, resultProblem } = end;
     const texts = { data, key, group, report, error, result, resultProblem };
-    this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts }];
+    this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts, failed }];
   }
 
   delete({ queue, id }: Named): boolean {
@@ -47,6 +51,19 @@ export class NaiveFinished {
   }
 }
 
-function bytesOf({ id, data, key, group, report, result, resultProblem, error }: Kept): number {
-  return Buffer.byteLength([id, data, key, group, report, result, resultProblem, error].join(""));
+function bytesOf({
+  id,
+  data,
+  key,
+  group,
+  report,
+  result,
+  resultProblem,
+  error,
+  failed,
+}: Kept): number {
+  return (
+    [...(failed?.reasons ?? []), failed?.stack].join("").length +
+    Buffer.byteLength([id, data, key, group, report, result, resultProblem, error].join(""))
+  );
 }

@@ -42,6 +42,7 @@ function start(
   worker.turn = model.nextOrder();
   Object.assign(job, { state: "running", since: time, worker, claim: worker.claims });
   job.attempt += 1;
+  job.stack = undefined;
 }
 
 function suspectOf(model: NaiveJobs, { name }: NaiveQueue): NaiveJob | undefined {

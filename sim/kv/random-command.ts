@@ -183,16 +183,12 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       const ends = listOf(rng, 4, (at) => randomEnd(rng, lease, first + at));
       return { type: "finish", ...worker, ends };
     }
-    case "record":
-      if (rng.chance(500_000))
-        return { type: "report", ...worker, reports: [{ claim: rng.between(1, 4), report: "1" }] };
-      return {
-        type: "record",
-        ...worker,
-        claim: rng.between(1, 4),
-        progress: "p",
-        step: rng.pick(["s", "t"]),
-      };
+    case "record": {
+      const claim = rng.between(1, 4);
+      const type = rng.pick(["record", "record", "report", "report-stacks"] as const);
+      if (type !== "record") return { type, ...worker, reports: [{ claim, report: "1" }] };
+      return { type, ...worker, claim, progress: "p", step: rng.pick(["s", "t"]) };
+    }
     case "leave":
       return { type: "leave", ...worker };
     case "redrive":

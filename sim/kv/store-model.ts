@@ -45,6 +45,8 @@ const INVALID: KvOperationResult = { status: "invalid-command", previous: undefi
 const TOO_LARGE: KvOperationResult = { status: "too-large", previous: undefined };
 const LOST: KvOperationResult = { status: "lost", previous: undefined };
 
+const REPORTED = { report: "report", "report-stacks": "stack" };
+
 const FOREIGN_LEASE = "an application may not give a key the lease of another client";
 
 /** Maximum total length of the values in the results of a transaction. */
@@ -267,14 +269,14 @@ export class StoreModel {
         return OK;
       }
       case "report":
+      case "report-stacks":
         for (const { claim, report } of command.reports)
-          Object.assign(jobs.claimed(command, claim) ?? {}, { report });
+          Object.assign(jobs.claimed(command, claim) ?? {}, { [REPORTED[command.type]]: report });
         return OK;
-      case "finish":
-        return {
-          status: "finished",
-          ends: command.ends.map((end) => this.#end(command, end, moment)),
-        };
+      case "finish": {
+        const ends = command.ends.map((end) => this.#end(command, end, moment));
+        return { status: "finished", ends };
+      }
       case "redrive":
         return this.#redrive(command, moment);
       case "cancel-job":

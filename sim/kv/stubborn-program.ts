@@ -6,7 +6,7 @@
 import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../src/store/client/jobs/queue.ts";
 import { pause } from "../../src/raft/util/scope.ts";
-import { broken, LEASE_TTL_MS, says } from "./process.ts";
+import { broken, LEASE_TTL_MS, says, withoutFrames } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 
 /** All times are in milliseconds. */
@@ -37,7 +37,7 @@ export async function* workStubbornly(process: Process): AsyncGenerator<Step, St
 
   const stopping = new AbortController();
   const limits = { concurrency: IDS.length + 1, graceMs: GRACE_MS, signal: stopping.signal };
-  const ended = queue.work(handlerOf(process, queue), limits).catch(() => undefined);
+  const ended = queue.work(withoutFrames(handlerOf(process, queue)), limits).catch(() => undefined);
   await pause(clock, 3 * LEASE_TTL_MS, ending);
   stopping.abort();
   await ended;

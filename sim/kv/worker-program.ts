@@ -8,7 +8,7 @@ import { saga } from "../../src/store/client/jobs/saga.ts";
 import type { SagaStep } from "../../src/store/client/jobs/saga.ts";
 import type { Rng } from "../util/random.ts";
 import { edit, editHandler, isEdit } from "./edits.ts";
-import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says } from "./process.ts";
+import { Bookings, broken, isNotAborted, LEASE_TTL_MS, says, withoutFrames } from "./process.ts";
 import type { JobData, Process, Step } from "./process.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
 import { periodOf } from "./schedule-checks.ts";
@@ -59,7 +59,10 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
 
   const stopping = new AbortController();
   const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
-  const working = queue.work(counting(process, killing(process, handlerOf(process))), limits);
+  const working = queue.work(
+    withoutFrames(counting(process, killing(process, handlerOf(process)))),
+    limits,
+  );
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
   const ended = working.catch(() => undefined);
   void remind(process, stopping.signal);
@@ -86,7 +89,10 @@ export async function finishJobs(process: Process): Promise<Step> {
   await redriveReminders(process);
   if ((await countJobs()) === 0) return end;
   const stopping = new AbortController();
-  const working = queue.work(handlerOf(process), { graceMs: 0, signal: stopping.signal });
+  const working = queue.work(withoutFrames(handlerOf(process)), {
+    graceMs: 0,
+    signal: stopping.signal,
+  });
   while ((await countJobs()) > 0 && clock.now() < deadline) await pause(clock, 100);
   stopping.abort();
   await working;

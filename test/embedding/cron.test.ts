@@ -155,8 +155,8 @@ test("a run that fails is logged and repeated, and the next occurrence runs afte
   void service.instance().cron("report", EVERY_MINUTE, failing, { maxAttempts: 2 });
   await service.visit("00:01", "00:02");
   expect(service.runs).toEqual(["00:01 #1", "00:01 #2", "00:02 #1", "00:02 #2"]);
-  expect(service.warnings[1]).toBe(
-    'the cron job "report" has failed for 2030-01-01T00:01:00.000Z (attempt 2 of 2): no mail server',
+  expect(service.warnings).toContain(
+    'the job "report/2030-01-01T00:01Z" of the queue "cron/report" is a dead letter after attempt 2: no mail server',
   );
 });
 

@@ -141,6 +141,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "work", ...worker, queue, concurrency: 2 });
   await propose({ type: "attendance", workers: [{ ...worker, awayAfter: 2 }] });
   await propose({ type: "report", ...worker, reports: [{ claim: 1, report: "50" }] });
+  await propose({ type: "report-stacks", ...worker, reports: [{ claim: 1, report: "at main" }] });
   await propose({ type: "cancel-job", queue, id: "aborted" });
   await propose({ type: "renew-lease", lease, lowestRequest: 3 });
 

@@ -7,6 +7,8 @@ import { defineMachine, table } from "../../src/store/protocol/machines.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
+import { WallTime } from "../../src/store/state/wall-time.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 
 const HOUR = 3_600_000;
 
@@ -230,4 +232,59 @@ test("store rule 90: increment with ttlMs counts within a window that begins wit
   expect(await count()).toBe(1);
   await clock.advance(1_100);
   expect(await count()).toBe(1);
+});
+
+test("store rule 130: the dates of jobs stay the same after outages, also if the clock of a client is wrong", async () => {
+  const { clock, db, restart, cluster } = await start(3);
+  await clock.advance(2_000);
+  const queue = db.queue("q");
+  const addedAt = new Map<string, number>();
+  const add = async (id: string): Promise<void> => {
+    await clock.settle(queue.enqueue(null, { id }));
+    addedAt.set(id, clock.wallTime());
+  };
+  await add("done");
+  await add("cancelled");
+  await clock.settle(queue.cancel("cancelled"));
+  await restart(20_000);
+  await add("waiting");
+  await restart(HOUR);
+  const stop = new AbortController();
+  await clock.settle(queue.configure({ maxRunning: 1 }));
+  const workedAt = clock.wallTime();
+  await clock.settle(queue.work(() => stop.abort(), { signal: stop.signal, concurrency: 1 }));
+  await restart(20_000);
+  await clock.settle(db.put("key", 1));
+  const wrong: Clock = {
+    now: () => clock.now(),
+    wallTime: () => clock.wallTime() + 5 * HOUR,
+    setTimer: (ms: number, callback: () => void) => clock.setTimer(ms, callback),
+    defer: (callback: () => void) => clock.defer(callback),
+    soon: (callback: () => void) => clock.soon(callback),
+  };
+  const link = cluster.network.clientLink("reader");
+  const reader = KvClient.connect({ endpoints: ["n1:1"], link, clock: wrong });
+
+  for (const [id, time] of addedAt) {
+    const job = await clock.settle(reader.queue("q").get(id));
+    expect([id, job?.state]).toEqual([id, id]);
+    expect(Math.abs(Number(job?.addedAt) - time)).toBeLessThan(1_000);
+  }
+  const { startedAt, endedAt } = (await clock.settle(reader.queue("q").get("done"))) ?? {};
+  for (const date of [startedAt, endedAt])
+    expect(Math.abs(Number(date) - workedAt)).toBeLessThan(1_000);
+  await clock.settle(reader.close());
+});
+
+test("store rule 130: a long outage keeps its place among any number of short ones", () => {
+  const wallTime = new WallTime(memoryTables());
+  wallTime.onStamp(1_000_000, 0, 2);
+  wallTime.onStamp(undefined, 100, 2);
+  wallTime.onStamp(2_000_000, 110, 2);
+
+  for (let election = 1; election <= 1_000; election += 1)
+    wallTime.onStamp(2_000_000 + election, 1_000 * election, 2);
+
+  expect([99, 105].map((time) => wallTime.dateOf(time))).toEqual([1_000_099, 2_000_105]);
+  expect(wallTime.dateOf(1_000_000)).toBe(3_001_000);
 });

@@ -175,7 +175,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
-  ...all(STORE, "configure-capacity"),
+  ...all(STORE, "configure-capacity", "report-stacks"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects"),

@@ -88,7 +88,7 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
    */
   readonly leaseTtlMs?: number | undefined;
   /**
-   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a cron job that fails,
+   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a job that fails,
    * a cache that cannot follow the store, or a problem in the recovery of two-phase commit. Default: `console`.
    */
   readonly logger?: Logger | undefined;

@@ -104,6 +104,8 @@ const jobInfo = {
   result: maybe(data),
   resultProblem: maybe(string),
   error: maybe(string),
+  stack: maybe(string),
+  failures: list(object({ at: date, error: string }, "JobFailure")),
   addedAt: maybe(date),
   dueAt: maybe(date),
   startedAt: maybe(date),

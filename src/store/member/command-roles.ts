@@ -59,6 +59,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   work: "holder",
   record: "holder",
   report: "holder",
+  "report-stacks": "holder",
   finish: "holder",
   leave: "holder",
 

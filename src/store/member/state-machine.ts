@@ -173,13 +173,19 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#overdueReads = new OverdueReads(this.#expiries, this.#scans, clock);
     this.#jobs = new Jobs(
       this.#tables,
-      { deadlines: this.#deadlines, leases: this.#leases, format: this.#format },
+      {
+        deadlines: this.#deadlines,
+        leases: this.#leases,
+        format: this.#format,
+        wallTime: this.#expiries.wallTime,
+      },
       {
         onChange: (key, worker) => {
           notifier.notify(key);
           this.#attendance.onWorker(key, worker);
         },
         onDeadLetter: (queue) => notifier.notify(subjectOfDeadLetters(queue)),
+        onLoss: (job, dies, time) => this.#warnings.onLoss(job, dies, time),
         onQueue: (name, queue) => this.#warnings.onChange(name, queue),
       },
     );
@@ -407,7 +413,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     if (stamp !== undefined) {
       const wanted = this.#wanted;
       wanted.isApplied = command.term === wanted.term && stamp.origin === wanted.origin;
-      this.#expiries.wallTime.onStamp(stamp.origin);
+      this.#expiries.wallTime.onStamp(stamp.origin, command.time, this.#format.version);
     }
     const wallTime = this.#expiries.wallTime.at(command.time) ?? -1;
     if (command.time < next && wallTime < this.#expiries.ends.next) return this.#execute(command);

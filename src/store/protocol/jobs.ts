@@ -41,6 +41,10 @@ export const MAX_DEAD_LETTERS = 1_000;
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
 export const MAX_REASON_LENGTH = 1_000;
 
+/** Maximum length of the stack of an error in UTF-16 code units, and number of failed attempts that a job keeps. */
+export const MAX_STACK_LENGTH = 2_000;
+export const MAX_FAILURES = 5;
+
 /** Maximum number of finished jobs that a queue keeps, and their maximum size in bytes. */
 export const MAX_KEPT_JOBS = 10_000;
 export const MAX_KEPT_BYTES: number = 32 * 2 ** 20;
@@ -220,6 +224,16 @@ export const jobCommands = {
     fields: { ...leaseRequest, reports: arrayOf(fields(reportRules), MAX_CONCURRENCY) },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "refuse",
+  }),
+  /** Saves the stacks of the errors with which attempts are about to end. They are only shown. */
+  "report-stacks": command({
+    fields: {
+      ...leaseRequest,
+      reports: arrayOf(fields({ claim, report: textUpTo(MAX_STACK_LENGTH) }), MAX_CONCURRENCY),
+    },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
+    since: 2,
   }),
   /** Ends jobs of a worker, in this order, with at most 1,024 operations together. The result has a status for each. */
   finish: command({
@@ -433,6 +447,13 @@ export interface SagaPosition {
   readonly cause: string | undefined;
 }
 
+/** An attempt that has failed. `date` is in milliseconds since 1970. */
+export interface JobFailure {
+  readonly date: number;
+  readonly reason: string;
+  readonly stack?: string;
+}
+
 /** A job that has failed for the last time. */
 export interface DeadLetter {
   readonly id: string;
@@ -448,7 +469,7 @@ export interface DeadLetter {
   readonly saga: SagaPosition | undefined;
   /** Whether the progress was being undone. */
   readonly isUndoing: boolean;
-  /** The moment in milliseconds since 1970 at which the job became a dead letter, by the wall clock of its last worker. */
+  /** The moment in milliseconds since 1970 at which the job became a dead letter. */
   readonly diedAt: number;
   readonly nonce: string | undefined;
   readonly limits: JobLimits | undefined;
@@ -456,6 +477,7 @@ export interface DeadLetter {
   readonly isSuperseded: boolean;
   /** The last progress that its handler has reported. */
   readonly report?: string | undefined;
+  readonly failures?: readonly JobFailure[] | undefined;
 }
 
 /** A part of the dead letters of a queue, the oldest first. */
@@ -489,7 +511,7 @@ export interface QueueStatus extends QueueSettings, QueueCapacity {
   readonly workers: number;
 }
 
-/** A job in any state. `data`, `report` and `result` are JSON texts. All times except `at` and `epoch` are cluster times in milliseconds. */
+/** A job in any state. `data`, `report` and `result` are JSON texts. `time`, `addedAt` and `startedAt` count milliseconds from `epoch`. */
 export interface JobStatus {
   readonly id: string;
   readonly state: JobState;
@@ -501,7 +523,7 @@ export interface JobStatus {
   readonly addedAt?: number | undefined;
   /** The start of the last attempt of a job that has finished. */
   readonly startedAt?: number | undefined;
-  /** The moment in milliseconds since 1970 that the cluster time 0 stands for, by the wall clock of the worker. */
+  /** 0 if the times are dates. Otherwise they are cluster times, as in version 0.2.0, and this is the date of the cluster time 0 if a worker has known it. */
   readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;
@@ -515,6 +537,7 @@ export interface JobStatus {
   readonly resultProblem?: string | undefined;
   /** The reason of the last failure. */
   readonly error?: string | undefined;
+  readonly failures?: readonly JobFailure[] | undefined;
   readonly isSuperseded?: boolean | undefined;
   readonly group: string | undefined;
 }

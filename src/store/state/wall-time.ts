@@ -6,20 +6,36 @@
 import type { Table, Tables } from "../../raft/interfaces/tables.ts";
 import { plainCodec } from "./record-codecs.ts";
 
-/** Key of the only record. There is none while the clocks do not agree. */
+/** Key of the records. There is no origin while the clocks do not agree. */
 const ORIGIN = "origin";
+
+/** Maximum number of periods. Each election begins one, because the cluster time stands still for a moment. */
+const MAX_PERIODS = 256;
+
+/** The origin that holds from a cluster time on. */
+type Period = readonly [from: number, origin: number];
+
+/** The past origins, and the cluster time since which the clocks have not agreed. */
+interface History {
+  readonly periods: readonly Period[];
+  readonly unknownSince: number | undefined;
+}
 
 export class WallTime {
   readonly #table: Table<number>;
+  readonly #histories: Table<History>;
   #origin: number | undefined;
+  #history: History | undefined;
 
   constructor(tables: Tables) {
     this.#table = tables.table("wall-time", plainCodec());
+    this.#histories = tables.table("wall-time-history", plainCodec());
   }
 
   /** Must be called after the tables were opened or restored. */
   load(): void {
     this.#origin = this.#table.get(ORIGIN);
+    this.#history = this.#histories.get(ORIGIN);
   }
 
   /** Converts a cluster time to milliseconds since 1970. Returns `undefined` if the clocks do not agree. */
@@ -27,11 +43,41 @@ export class WallTime {
     return this.#origin === undefined ? undefined : Math.max(0, this.#origin + time);
   }
 
-  /** Must be called with the stamp of a command, before the command is executed. */
-  onStamp(origin: number | undefined): void {
+  /**
+   * Converts a cluster time to a date for people, in milliseconds since 1970. A past time gets the origin that held then, so its date does not
+   * move with later outages. Returns `undefined` if the clocks have never agreed.
+   */
+  dateOf(time: number): number | undefined {
+    const { periods = [] } = this.#history ?? {};
+    const origin = (periods.findLast(([from]) => from <= time) ?? periods[0])?.[1] ?? this.#origin;
+    return origin === undefined ? undefined : Math.max(0, origin + time);
+  }
+
+  /** Must be called with the stamp of a command, before the command is executed. Format version 1 has no history. */
+  onStamp(origin: number | undefined, time: number, formatVersion: number): void {
     if (origin === this.#origin) return;
+    if (formatVersion > 1) this.#remember(origin, time);
     this.#origin = origin;
     if (origin === undefined) this.#table.delete(ORIGIN);
     else this.#table.set(ORIGIN, origin);
   }
+
+  #remember(origin: number | undefined, time: number): void {
+    const first: Period[] = this.#origin === undefined ? [] : [[0, this.#origin]];
+    const { periods = first, unknownSince = time } = this.#history ?? {};
+    this.#history =
+      origin === undefined
+        ? { periods, unknownSince }
+        : { periods: withinLimit([...periods, [unknownSince, origin]]), unknownSince: undefined };
+    this.#histories.set(ORIGIN, this.#history);
+  }
+}
+
+/** Drops the past period whose origin differs least from the one before it. So dates move as little as possible. */
+function withinLimit(periods: readonly Period[]): readonly Period[] {
+  if (periods.length <= MAX_PERIODS) return periods;
+  const steps = periods
+    .slice(1, -1)
+    .map(([, origin], at) => Math.abs(origin - (periods[at]?.[1] ?? 0)));
+  return periods.toSpliced(steps.indexOf(Math.min(...steps)) + 1, 1);
 }

@@ -73,6 +73,8 @@ export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
     Progress: jsonOf(job.progress),
     Result: job.resultProblem === undefined ? jsonOf(job.result) : `none: ${job.resultProblem}`,
     Error: job.error,
+    Stack: job.stack,
+    Failures: job.failures.map(({ at, error }) => `${at.toJSON()} ${error}`).join("\n"),
     Attempts: String(job.attempts),
     Key: job.key,
     Group: job.group,

@@ -344,7 +344,11 @@ class Run {
       compared.push([found, byId], [await actual.dead(name), letters.map(letterOf)]);
       const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
       const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
-      compared.push([kept.jobs.map((job) => ({ ...job, queue: name })), done.toReversed()]);
+      const shown = kept.jobs.map(({ failures, ...job }) => {
+        const reasons = failures?.map(({ reason }) => reason);
+        return { ...job, queue: name, failed: reasons && { reasons, stack: undefined } };
+      });
+      compared.push([shown, done.toReversed()]);
       const known = model.queues.find((each) => each.name === name);
       if (known === undefined) continue;
       const { finished, undone, settings } = known;

@@ -28,6 +28,7 @@ export class Coordination {
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
   readonly format: { version: number } = { version: 1 };
+  readonly wallTime = { dateOf: (): undefined => undefined };
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly locks: Locks;
@@ -45,7 +46,12 @@ export class Coordination {
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });
-    this.jobs = new Jobs(tables, this, { onChange: ignore, onDeadLetter: ignore, onQueue: ignore });
+    this.jobs = new Jobs(tables, this, {
+      onChange: ignore,
+      onDeadLetter: ignore,
+      onLoss: ignore,
+      onQueue: ignore,
+    });
     this.answers = new JobAnswers(this.jobs, this.leases, new Notifier());
   }
 

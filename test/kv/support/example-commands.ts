@@ -159,6 +159,12 @@ export const EXAMPLES: {
       "00 94 a67265706f7274 0502919207a131",
     ],
   ],
+  "report-stacks": [
+    [
+      { type: "report-stacks", ...worker, reports: [{ claim: 7, report: "1" }] },
+      "00 94 ad7265706f72742d737461636b73 0502919207a131",
+    ],
+  ],
   finish: [
     [
       { ...finish, ends: [{ type: "done", claim: 7, operations: [get], result: "1" }] },

@@ -8,7 +8,7 @@ import { format, integer, isObject, throwIfInvalid } from "../../../raft/util/ch
 import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
 import { valueFromJson } from "../../protocol/plain-data.ts";
 import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
-import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
+import { MAX_REASON_LENGTH, MAX_STACK_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
 import type { TransactionWrites } from "../transactions.ts";
@@ -286,6 +286,19 @@ export function reasonFrom(value: unknown): string {
     return text.slice(0, MAX_REASON_LENGTH).toWellFormed();
   } catch {
     return "the error cannot be converted to text";
+  }
+}
+
+/** Returns the stack of the error that a handler has thrown. A long one loses its middle, because its message comes before its frames. */
+export function stackFrom(outcome: Outcome | undefined): string | undefined {
+  try {
+    const error = outcome !== undefined && "error" in outcome ? outcome.error : undefined;
+    const stack = isError(error) ? error.stack : undefined;
+    if (typeof stack !== "string" || stack === "") return undefined;
+    if (stack.length <= MAX_STACK_LENGTH) return stack.toWellFormed();
+    return `${stack.slice(0, 499)}…${stack.slice(500 - MAX_STACK_LENGTH)}`.toWellFormed();
+  } catch {
+    return undefined;
   }
 }
 

@@ -15,8 +15,7 @@ import { queueRule } from "../../protocol/job-operations.ts";
 import type { ClientLeases } from "../leases.ts";
 import { listSchedules } from "../lists.ts";
 import type { TransactionWrites } from "../transactions.ts";
-import { reasonFrom } from "./attempt.ts";
-import type { JobAttempt, KvJob } from "./attempt.ts";
+import type { KvJob } from "./attempt.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { KvQueue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
@@ -168,7 +167,6 @@ class RunningCron {
 
   async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
     const { name, handler } = this.#definition;
-    const { maxAttempts } = (job as JobAttempt).job;
     const { id, idempotencyKey, attempt } = job;
     // If this fails, the next occurrence tries again.
     if (attempt === 1) this.#deleteOldDeadLetters().catch(() => undefined);
@@ -191,13 +189,7 @@ class RunningCron {
         return job.signal;
       },
     };
-    try {
-      return await handler(cronJob, tx);
-    } catch (error) {
-      const occurrence = `for ${scheduledAt.toISOString()} (attempt ${attempt} of ${maxAttempts})`;
-      if (!this.#scope.hasEnded) this.#warn(`has failed ${occurrence}: ${reasonFrom(error)}`);
-      throw error;
-    }
+    return await handler(cronJob, tx);
   }
 
   async #deleteOldDeadLetters(): Promise<void> {

@@ -35,7 +35,11 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly resultProblem: string | undefined;
   /** The reason of the last failure, even if a later attempt has succeeded. For a saga that was undone: at which step it stopped, and why. */
   readonly error: string | undefined;
-  /** When the job was added or redriven. `undefined` for a dead letter. All times are estimates: they depend on wall clocks. */
+  /** The stack of the error of the last failed attempt, if its handler has thrown one. It has at most 2,000 characters. */
+  readonly stack: string | undefined;
+  /** The last five failed attempts since the job was added or redriven, the oldest first. */
+  readonly failures: readonly { readonly at: Date; readonly error: string }[];
+  /** When the job was added or redriven. `undefined` for a dead letter. All dates follow the clocks on which a majority of the members agrees. */
   readonly addedAt: Date | undefined;
   /** When a delayed job becomes due, or a waiting one became due. */
   readonly dueAt: Date | undefined;
@@ -128,7 +132,7 @@ export class JobLookups {
   /** `now` is the cluster time of the answer in milliseconds. */
   #infoOf(job: JobStatus, now: number): KvJobInfo {
     const { id, state, key, priority, attempt, resultProblem, error, host, process, time } = job;
-    // A member that has applied no command since its start does not know the time.
+    // Only members of version 0.2.0, and those whose clocks have never agreed, leave it to the client to find the dates.
     const latest = Math.max(now, state === "delayed" ? (job.addedAt ?? 0) : time);
     const { epoch = this.#leases.settings.clock.wallTime() - latest } = job;
     const dateOf = (moment: number | undefined): Date | undefined =>
@@ -146,6 +150,11 @@ export class JobLookups {
       result: job.result === undefined ? undefined : dataIn(job.result),
       resultProblem,
       error,
+      stack: job.failures?.at(-1)?.stack,
+      failures: (job.failures ?? []).map(({ date, reason }) => ({
+        at: new Date(date),
+        error: reason,
+      })),
       addedAt: dateOf(job.addedAt),
       dueAt:
         job.at === undefined

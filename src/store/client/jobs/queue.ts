@@ -138,9 +138,11 @@ export interface KvDeadLetter<Data = unknown> {
   readonly data: Data;
   /** The message of the last error, or the argument of `deadLetter`. */
   readonly reason: string;
+  /** The stack of the last error, if the handler has thrown one. `get` also returns the earlier failures. */
+  readonly stack: string | undefined;
   /** Number of attempts. */
   readonly attempts: number;
-  /** When the last attempt failed, by the wall clock of its machine. */
+  /** When the last attempt failed. */
   readonly diedAt: Date;
   /** Whether a later job had the same id. Then `redrive` does not run this one, except to undo the steps of a saga. */
   readonly isSuperseded: boolean;
@@ -500,6 +502,7 @@ function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
     id,
     data: dataIn(data),
     reason,
+    stack: letter.failures?.at(-1)?.stack,
     attempts: attempt,
     diedAt: new Date(diedAt),
     isSuperseded,

@@ -16,8 +16,8 @@ import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/job
 import { loopOf } from "../event-loop.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import { CollectedWrites } from "../transactions.ts";
-import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob } from "./attempt.ts";
-import type { JobHandler } from "./attempt.ts";
+import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob, stackFrom } from "./attempt.ts";
+import type { JobHandler, KvJobEvent } from "./attempt.ts";
 import { ProgressReports } from "./progress.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { onAbort, pause, Scope } from "../../../raft/util/scope.ts";
@@ -42,6 +42,9 @@ const NO_NEWS_MS = 20;
 /** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
 const ANSWER_MS = 2000;
 
+/** Minimum time in milliseconds between two lines about failed attempts that run again. */
+const LOG_EVERY_MS = 10_000;
+
 /** The rules for the options of a call that can have an infinite time limit. */
 const UNLIMITED = { signal: anything, timeoutMs: anything };
 
@@ -65,6 +68,8 @@ export class Worker {
   /** The handlers that are still running although their attempts have ended or are lost. */
   readonly #abandoned = new Set<Promise<unknown>>();
   #registration: Registration | undefined;
+  /** When a failed attempt was last logged, and the number of those since then. */
+  #failures = { loggedAt: -Infinity, count: 0 };
 
   constructor(leases: ClientLeases, settings: WorkerSettings) {
     this.leases = leases;
@@ -96,6 +101,23 @@ export class Worker {
   async #runOnce(scope: Scope): Promise<void> {
     this.#registration = new Registration(this, await this.leases.own(scope));
     await this.#registration.run(scope.signal);
+  }
+
+  /** Logs each dead letter, and one other failure per `LOG_EVERY_MS`. */
+  logFailure(
+    { id, attempt }: JobAttempt,
+    { type, reason }: Pick<KvJobEvent, "type" | "reason">,
+  ): void {
+    const { clock, logger } = this.leases.settings;
+    const name = `the job ${format(id)} of the queue ${format(this.settings.queue)}`;
+    if (type === "dead")
+      return logger?.warn(`${name} is a dead letter after attempt ${attempt}: ${reason}`);
+    const { loggedAt, count } = this.#failures;
+    this.#failures.count += 1;
+    if (clock.now() < loggedAt + LOG_EVERY_MS) return;
+    this.#failures = { loggedAt: clock.now(), count: 0 };
+    const others = count === 0 ? "" : ` (${count} earlier failures were not logged)`;
+    logger?.warn(`${name} has failed in attempt ${attempt}: ${reason}${others}`);
   }
 
   /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
@@ -134,6 +156,7 @@ class Registration {
   /** These are sent at the end of the turn. */
   readonly #ends: PendingEnd[] = [];
   readonly #reports: ProgressReports;
+  readonly #stacks: ProgressReports;
 
   constructor(worker: Worker, lease: ClientLease) {
     this.#worker = worker;
@@ -145,6 +168,9 @@ class Registration {
     this.#over = new Scope(this.#clock);
     this.#reports = new ProgressReports(this.#clock, (reports) =>
       this.#call({ type: "report", ...this.#id, reports }, this.#over.signal),
+    );
+    this.#stacks = new ProgressReports(this.#clock, (reports) =>
+      this.#call({ type: "report-stacks", ...this.#id, reports }, this.#over.signal),
     );
     onAbort(this.#over.signal, () => this.#onOver());
     onAbort(this.#lost.signal, () => this.#onLost());
@@ -284,7 +310,10 @@ class Registration {
     tx.end();
     if (outcome === undefined) await this.#abandon(attempt);
     const end = attempt.endAfter(outcome, tx.operations);
+    const stack = "reason" in end ? stackFrom(outcome) : undefined;
+    if (stack !== undefined) this.#stacks.add(job.claim, stack);
     const news = attempt.newsAfter(end, await this.#finish(end));
+    if (news.type === "failed" || news.type === "dead") this.#worker.logFailure(attempt, news);
     // In Node 20, a literal that begins with a spread and then gains fields is 25 times slower.
     reportJob({ queue, id: job.id, attempt: job.attempt, ...news, ...outcome });
     this.#attempts.delete(attempt);
@@ -314,6 +343,7 @@ class Registration {
   async #send(ends: readonly PendingEnd[]): Promise<void> {
     if (ends.length === 0) return;
     this.#reports.flush();
+    this.#stacks.flush();
     const answer = await this.#lease.deliver(async () => {
       try {
         const all = ends.map(({ end }) => end);

@@ -8,12 +8,15 @@ import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
 import type { FinishedJobs } from "../../state/jobs/finished.ts";
 import { keyOfJob } from "../../state/jobs/records.ts";
 import type { Job, JobRecords } from "../../state/jobs/records.ts";
+import type { WallTime } from "../../state/wall-time.ts";
+import { lengthOfFailures } from "../../state/jobs/failures.ts";
 
 /** The state that the answers show. */
 export interface JobsState {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
+  readonly wallTime: Pick<WallTime, "dateOf">;
 }
 
 type Found<Type> = Omit<Extract<AnswerOfJobs, { readonly type: Type }>, "type" | "time">;
@@ -48,7 +51,7 @@ export class JobLookups {
     // A successor is cancelled together with the job before it.
     const isLast = live === undefined && finished?.state !== "done";
     if (finished !== undefined && (finished.index >= (since ?? 0) || isLast))
-      return { job: finished, since: undefined };
+      return { job: this.#dated(finished), since: undefined };
     if (live !== undefined) return this.#notifier.wait(jobKey);
     const letter = this.#state.deadLetters.latest(queue, id);
     return { job: letter && statusOfLetter(letter), since: undefined };
@@ -95,7 +98,7 @@ export class JobLookups {
     let length = 0;
     for (const job of this.#state.finished.newest(queue, before)) {
       // `list` needs one more than it reads, to know that the list continues.
-      const count = found.push([job, String(job.position)]);
+      const count = found.push([this.#dated(job), String(job.position)]);
       if (count > MAX_READ.jobs || length > MAX_READ.length) break;
       length += lengthOfStatus(job);
     }
@@ -106,10 +109,21 @@ export class JobLookups {
     const { id, data, state, time, at, key, group, priority, attempt, worker, report, error } = job;
     const isWaiting = state === "ready" || state === "blocked";
     const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
-    const { host, process, epoch } = lease ?? {};
-    const times = { time, at, addedAt: job.addedAt, epoch };
+    const { host, process } = lease ?? {};
+    const times = { time, at, addedAt: job.addedAt, failures: job.failures };
     const rest = { key, group, priority, attempt, report, error, host, process };
-    return { id, state: isWaiting ? "waiting" : state, data, ...times, ...rest };
+    return this.#dated({ id, state: isWaiting ? "waiting" : state, data, ...times, ...rest });
+  }
+
+  /** Converts the cluster times of a job to dates, unless the clocks have never agreed. */
+  #dated(job: JobStatus): JobStatus {
+    const { wallTime } = this.#state;
+    const time = wallTime.dateOf(job.time);
+    if (time === undefined) return job;
+    const [addedAt, startedAt] = [job.addedAt, job.startedAt].map((each) =>
+      each === undefined ? undefined : wallTime.dateOf(each),
+    );
+    return { ...job, epoch: 0, time, addedAt, startedAt };
   }
 }
 
@@ -125,15 +139,16 @@ function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
     attempt,
     report,
     error,
-    time: 0,
-    epoch: diedAt,
+    failures: letter.failures,
+    time: diedAt,
+    epoch: 0,
   };
 }
 
 function lengthOfStatus(job: JobStatus): number {
   const { id, data, key, group, report, result, resultProblem, error } = job;
   const texts = [id, data, key, group, report, result, resultProblem, error];
-  return texts.reduce((sum, text = "") => sum + text.length, 0);
+  return texts.reduce((sum, text = "") => sum + text.length, lengthOfFailures(job));
 }
 
 function positionIn(cursor: string | undefined): number | undefined {

@@ -1,8 +1,8 @@
-/** Warnings about queues that are about to stop, or that no worker uses. They are not replicated, and only the leader logs them. */
+/** Warnings about queues that are about to stop or that no worker uses, and about jobs whose process was lost. They are not replicated, and only the leader logs them. */
 
 import { format } from "../../../raft/util/check-options.ts";
 import { capacityOf } from "../../state/jobs/records.ts";
-import type { JobRecords, Queue } from "../../state/jobs/records.ts";
+import type { Job, JobRecords, Queue } from "../../state/jobs/records.ts";
 
 /** The parts of a limit at which the leader warns. */
 const LEVELS = [0.5, 0.9, 1];
@@ -19,6 +19,9 @@ const MAX_QUEUES = 10;
 /** Maximum number of queues that are observed, because their names are in memory. */
 const MAX_CONCERNS = 5000;
 
+/** Maximum number of lines about lost jobs at a time. */
+const MAX_LOSSES = 100;
+
 /** The observations of this member about a queue. Times are cluster time in milliseconds. */
 interface Concern {
   /** Since when jobs have been waiting without a worker. */
@@ -32,6 +35,9 @@ export class QueueWarnings {
   /** Has only queues that may need a warning, so that a check does not read all of them. */
   readonly #concerns = new Map<string, Concern>();
   #checkedAt = -Infinity;
+  /** Lines about lost jobs, with their cluster times. Followers collect them, too. */
+  readonly #losses: (readonly [time: number, line: string])[] = [];
+  #lostAt = -Infinity;
 
   constructor(queues: JobRecords["queues"]) {
     this.#queues = queues;
@@ -51,8 +57,23 @@ export class QueueWarnings {
       this.#concerns.set(name, {});
   }
 
+  /** Notes each dead letter, and otherwise one attempt per `CHECK_MS`. */
+  onLoss({ queue, id, attempt, error }: Readonly<Job>, dies: boolean, time: number): void {
+    if (!dies && time < this.#lostAt + CHECK_MS) return;
+    if (!dies) this.#lostAt = time;
+    const fate = dies ? "is a dead letter after" : "has failed in";
+    const line = `the job ${format(id)} of the queue ${format(queue)} ${fate} attempt ${attempt}: ${error}`;
+    if (this.#losses.push([time, line]) > MAX_LOSSES) this.#losses.shift();
+  }
+
   /** Returns the lines that the leader should log at this cluster time. */
   due(time: number): readonly string[] {
+    // An earlier leader has logged the older ones.
+    const losses = this.#losses.splice(0).filter(([at]) => at > time - CHECK_MS);
+    return [...losses.map(([, line]) => line), ...this.#check(time)];
+  }
+
+  #check(time: number): readonly string[] {
     if (time < this.#checkedAt + CHECK_MS) return [];
     this.#checkedAt = time;
     const lines: string[] = [];

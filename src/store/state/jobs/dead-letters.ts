@@ -9,6 +9,7 @@ import type { UndoableTables } from "../undoable-tables.ts";
 import type { Capacities } from "./capacity.ts";
 import { contentOf, keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
+import { lengthOfFailures } from "./failures.ts";
 
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
 export const MAX_ANSWER_LENGTH: number = 256 * 1024;
@@ -74,7 +75,7 @@ export class DeadLetters {
    * would otherwise stop the queue. `diedAt`: the time in milliseconds since 1970.
    */
   add(queue: Queue, jobKey: string, job: Job, reason: string, diedAt: number): void {
-    const { id, attempt, progress, saga, isUndoing } = job;
+    const { id, attempt, progress, saga, isUndoing, failures } = job;
     const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
     const previous = this.#letters.get(previousKey);
     if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
@@ -83,7 +84,11 @@ export class DeadLetters {
     queue.dead += 1;
     queue.deaths += 1;
     const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
-    this.#letters.set(letterKey(queue.name, queue.deaths), { ...letter, report: job.report });
+    this.#letters.set(letterKey(queue.name, queue.deaths), {
+      ...letter,
+      report: job.report,
+      ...(failures && { failures }),
+    });
     const { positions = [], supersededUpTo = 0 } = this.#ids.get(jobKey) ?? {};
     this.#ids.set(jobKey, { positions: [...positions, queue.deaths], supersededUpTo });
     if (job.hasSuccessor) this.supersede(queue, jobKey);
@@ -108,7 +113,7 @@ export class DeadLetters {
       if (position > until) break;
       if (found.length === PART.jobs || length >= PART.length) return { found, last };
       found.push(entry);
-      length += lengthOfJob(entry[1]);
+      length += lengthOfJob(entry[1]) + lengthOfFailures(entry[1]);
       last = position;
     }
     return { found, last: until };

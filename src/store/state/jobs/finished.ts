@@ -15,6 +15,7 @@ import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import type { Job, Queue } from "./records.ts";
+import { lengthOfFailures } from "./failures.ts";
 
 /**
  * Minimum time in milliseconds for which a job is kept despite the settings, as long as the list is within their maximums. So a caller
@@ -107,8 +108,8 @@ export class FinishedJobs {
     { time }: Moment,
     holder?: LeaseHolder,
   ): void {
-    const { id, data, key, group, report } = job;
-    let bytes = 0;
+    const { id, data, key, group, report, failures } = job;
+    let bytes = lengthOfFailures(job);
     for (const text of [id, data, key, group, report, result, resultProblem, error])
       if (text !== undefined) bytes += Buffer.byteLength(text);
     const list = this.#openList(job.queue);
@@ -131,6 +132,7 @@ export class FinishedJobs {
       result,
       resultProblem,
       error,
+      failures,
       time,
       addedAt: job.addedAt,
       startedAt: job.state === "running" ? job.time : undefined,

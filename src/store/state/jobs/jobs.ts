@@ -45,6 +45,8 @@ import { QueueRemoval } from "./removal.ts";
 import { excuse, Suspects } from "./suspects.ts";
 import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
+import type { WallTime } from "../wall-time.ts";
+import { noteFailure } from "./failures.ts";
 
 /** Maximum number of queues that are subscribed to a topic. */
 export const MAX_SUBSCRIPTIONS = 100;
@@ -65,7 +67,7 @@ interface Failure {
   readonly isFinal: boolean;
   /** The process that ran the job. */
   readonly holder: LeaseHolder | undefined;
-  /** Whether the process was lost while it ran other jobs, too. */
+  /** Only set if the process was lost: whether it ran other jobs, too. */
   readonly isShared?: boolean;
 }
 
@@ -76,6 +78,8 @@ export interface JobListener {
   /** Gets the key of each worker that changes, and of each job that ends. */
   readonly onChange: OnChange;
   readonly onDeadLetter: (queue: string) => void;
+  /** Gets each job whose attempt has failed because its process was lost. No worker knows of that. */
+  readonly onLoss: (job: Readonly<Job>, dies: boolean, time: number) => void;
   /** Gets each queue that has changed, or `undefined` if it was removed. */
   readonly onQueue: (name: string, queue: Readonly<Queue> | undefined) => void;
 }
@@ -85,12 +89,14 @@ interface Context {
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly format: Pick<Format, "version">;
+  readonly wallTime: Pick<WallTime, "dateOf">;
 }
 
 export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
+  readonly wallTime: Context["wallTime"];
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
   /** The names of the queues that are subscribed to each topic. */
@@ -109,7 +115,7 @@ export class Jobs {
 
   constructor(
     tables: UndoableTables,
-    { deadlines, leases, format }: Context,
+    { deadlines, leases, format, wallTime }: Context,
     listener: JobListener,
   ) {
     this.#tables = tables;
@@ -127,6 +133,7 @@ export class Jobs {
     this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
     this.#format = format;
+    this.wallTime = wallTime;
     this.#listener = listener;
   }
 
@@ -172,7 +179,8 @@ export class Jobs {
         return this.#workers.register(command);
       },
       record: (command) => this.#record(command),
-      report: (command) => runSteps(this.#report(command)),
+      report: (command) => runSteps(this.#report(command, "report")),
+      "report-stacks": (command) => runSteps(this.#report(command, "stack")),
       leave: (command, moment) => {
         this.#leases.useNumber(command.lease, command.request);
         const jobs = this.#workers.remove(command);
@@ -413,6 +421,7 @@ export class Jobs {
     }
     if (job.state === "running" || job.progress !== undefined) return false;
     if (!isSame) Object.assign(job, { attempt: 0, report: undefined, error: undefined });
+    if (!isSame) delete job.failures;
     if (!isSame && job.sharedLosses !== undefined) Object.assign(next, { sharedLosses: 0 });
     this.#backlog.change(queue, jobKey, next, moment.time);
     return true;
@@ -473,10 +482,13 @@ export class Jobs {
     return OK;
   }
 
-  *#report({ reports, ...worker }: KvCommand<"report">): Steps<ResultOf<"report">> {
+  *#report(
+    { reports, ...worker }: KvCommand<"report" | "report-stacks">,
+    field: "report" | "stack",
+  ): Steps<ResultOf<"report">> {
     for (const { claim, report } of reports) {
       const jobKey = this.#workers.jobOf(keyOfWorker(worker), claim);
-      if (jobKey !== undefined) this.records.jobs.linked(jobKey).report = report;
+      if (jobKey !== undefined) this.records.jobs.linked(jobKey)[field] = report;
       yield this.#tables.makeRoom();
     }
     return OK;
@@ -538,6 +550,7 @@ export class Jobs {
         this.#fail(released, { reason: end.reason, isFinal: false, holder }, moment);
         break;
       case "dead":
+        this.#noteFailure(this.records.jobs.linked(jobKey), { reason: end.reason, holder }, moment);
         this.#bury(released, { reason: end.reason, isFinal: end.isFinal, holder }, moment);
         break;
       case "postponed":
@@ -572,14 +585,27 @@ export class Jobs {
     const job = this.records.jobs.linked(jobKey);
     const { attempt } = job;
     job.error = failure.reason;
+    this.#noteFailure(job, failure, moment);
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
     const limits = limitsFor(queue, job);
     const isExcused = failure.isShared === true && excuse(job, limits.maxAttempts);
-    if (!isExcused && attempt >= limits.maxAttempts + (job.sharedLosses ?? 0))
-      return this.#bury(released, failure, moment);
+    const isLast = !isExcused && attempt >= limits.maxAttempts + (job.sharedLosses ?? 0);
+    const dies = isLast && (job.progress === undefined || job.isUndoing);
+    if (failure.isShared !== undefined) this.#listener.onLoss(job, dies, moment.time);
+    if (isLast) return this.#bury(released, failure, moment);
     const delayMs = retryDelay(limits, attempt, `${moment.index}/${attempt}/${jobKey}`);
     this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
+  }
+
+  #noteFailure(job: Job, { reason, holder }: Omit<Failure, "isFinal">, moment: Moment): void {
+    if (this.#format.version > 1) noteFailure(job, reason, this.#dateOf(moment, holder));
+  }
+
+  /** Uses the clock of the worker in format version 1, and if the clocks of the members have never agreed. */
+  #dateOf({ time }: Moment, holder: LeaseHolder | undefined): number {
+    const date = this.#format.version > 1 ? this.wallTime.dateOf(time) : undefined;
+    return date ?? (holder?.epoch ?? 0) + time;
   }
 
   /** Makes a job a dead letter. If it has progress that was not undone yet, the job first runs again to undo it, unless `isFinal` is set. */
@@ -595,7 +621,7 @@ export class Jobs {
       return this.#backlog.add(queue, jobKey, job, moment.time);
     }
     const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
-    this.deadLetters.add(queue, jobKey, job, fullReason, (holder?.epoch ?? 0) + moment.time);
+    this.deadLetters.add(queue, jobKey, job, fullReason, this.#dateOf(moment, holder));
     this.finished.delete(queue.name, job.id);
     this.#listener.onDeadLetter(queue.name);
     this.#remove(released, moment);

@@ -5,6 +5,7 @@ import { PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, FIXED_CAPACITY } from "../../protocol/jobs.ts";
 import type {
+  JobFailure,
   QueueCapacity,
   QueueSettings,
   QueueStatus,
@@ -138,6 +139,10 @@ export interface Job extends JobContent, Links {
   report: string | undefined;
   /** The reason of the last failure. */
   error: string | undefined;
+  /** The last failed attempts, the oldest first. */
+  failures?: readonly JobFailure[] | undefined;
+  /** The stack of the error of the present attempt, which its worker sends before the end. */
+  stack?: string | undefined;
 }
 
 /** A job that waits until another one with the same id has ended. */

@@ -180,6 +180,7 @@ export class Workers {
     job.state = "running";
     job.time = time;
     job.attempt += 1;
+    if (job.stack !== undefined) job.stack = undefined;
     job.worker = workerKey;
     queue.running += 1;
     onStart(queue, time);

@@ -138,9 +138,18 @@ async function show(client: KvClient, queue: string, id: string): Promise<Output
     const problem = `the job ${JSON.stringify(id)} does not exist, or has finished and is not kept any more`;
     return { problem, json: null, isEmpty: true };
   }
-  const lines = fieldsOfJob(job).map(([name, text]) => `${name}:`.padEnd(10) + visible(text));
+  const lines = fieldsOfJob(job).map(
+    ([name, text]) =>
+      `${name}:`.padEnd(10) +
+      (MULTILINE.has(name)
+        ? visible(text, "\n").replaceAll("\n", "\n" + " ".repeat(10))
+        : visible(text)),
+  );
   return { text: lines.join("\n"), json: jsonOf(job) };
 }
+
+/** The fields that can have several lines. These are indented, so that they cannot pose as other fields. */
+const MULTILINE = new Set(["Stack", "Failures"]);
 
 function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
   const rows = all.map((job) => {

@@ -1,0 +1,18 @@
+/** The last failed attempts of a job, from format version 2 on. */
+
+import { MAX_FAILURES } from "../../protocol/jobs.ts";
+import type { JobStatus } from "../../protocol/jobs.ts";
+import type { Job } from "./records.ts";
+
+/** Notes that the present attempt has failed. Only the last failure keeps its stack. */
+export function noteFailure(job: Job, reason: string, date: number): void {
+  const earlier = (job.failures ?? []).slice(1 - MAX_FAILURES).map(({ stack: _, ...rest }) => rest);
+  const { stack } = job;
+  if (stack !== undefined) job.stack = undefined;
+  job.failures = [...earlier, { date, reason, ...(stack === undefined ? {} : { stack }) }];
+}
+
+/** Returns the total length of the texts in the failures of a job. */
+export function lengthOfFailures({ failures = [] }: Pick<JobStatus, "failures">): number {
+  return failures.reduce((sum, { reason, stack = "" }) => sum + reason.length + stack.length, 0);
+}

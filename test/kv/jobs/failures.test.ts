@@ -1,0 +1,107 @@
+/** Tests that failed attempts are logged, and that a job keeps them. */
+
+import { expect, onTestFinished, test, vi } from "vitest";
+import { MAX_STACK_LENGTH } from "../../../src/store/protocol/jobs.ts";
+import { testCluster } from "../../../src/store/testing/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { QueueStore } from "../support/queue-store.ts";
+
+async function start() {
+  const lines: string[] = [];
+  const warn = vi.spyOn(console, "warn").mockImplementation((line) => lines.push(String(line)));
+  const db = await testCluster();
+  onTestFinished(() => db.close().then(() => warn.mockRestore()));
+  return { db, queue: db.queue("mail"), lines };
+}
+
+function sendMail(message: string): never {
+  throw new Error(message);
+}
+
+test("store rule 129: a dead letter is logged, and keeps its stack and its last five failures", async () => {
+  const { db, queue, lines } = await start();
+  await queue.enqueue(null, { id: "a", maxAttempts: 7 });
+  const times: number[] = [];
+
+  void queue.work(({ attempt }) => sendMail(`refused ${times.push(db.now()) && attempt}`));
+  await db.advance(3_600_000);
+
+  const { stack, failures = [] } = (await queue.get("a")) ?? {};
+  expect(stack).toMatch(/^Error: refused 7\n +at sendMail /);
+  expect(failures.map(({ error }) => error)).toEqual([3, 4, 5, 6, 7].map((n) => `refused ${n}`));
+  for (const [at, failure] of failures.entries())
+    expect(Math.abs(Number(failure.at) - Number(times[at + 2]))).toBeLessThan(1_000);
+  expect((await queue.deadLetters().next()).value).toMatchObject({ stack });
+  expect(lines.at(-1)).toBe(
+    'the job "a" of the queue "mail" is a dead letter after attempt 7: refused 7',
+  );
+});
+
+test("store rule 129: a worker logs one failed attempt in ten seconds, and counts the others", async () => {
+  const { db, queue, lines } = await start();
+  void queue.work(({ attempt }) => attempt > 1 || sendMail("busy"));
+
+  await queue.enqueueMany(Array.from({ length: 50 }, (_, at) => ({ id: `${at}`, data: at })));
+  await db.advance(11_000);
+  await queue.enqueue(null, { id: "last" });
+  await db.advance(11_000);
+
+  expect(lines).toEqual([
+    'the job "0" of the queue "mail" has failed in attempt 1: busy',
+    'the job "last" of the queue "mail" has failed in attempt 1: busy (49 earlier failures were not logged)',
+  ]);
+  expect(await queue.get("last")).toMatchObject({
+    state: "done",
+    failures: [{ error: "busy" }],
+    stack: expect.stringContaining("sendMail"),
+  });
+});
+
+test("a long stack keeps its frames, and an attempt without a stack has none of an earlier one", async () => {
+  const { db, queue } = await start();
+  await queue.enqueue(null, { id: "long", maxAttempts: 1 });
+  await queue.enqueue(null, { id: "given up" });
+
+  void queue.work((job) =>
+    job.attempt === 2 ? job.deadLetter("no") : sendMail("😀".repeat(50_000)),
+  );
+  await db.advance(60_000);
+
+  const { stack = "" } = (await queue.get("long")) ?? {};
+  expect([stack.length, stack.includes("at sendMail")]).toEqual([MAX_STACK_LENGTH, true]);
+  expect(await queue.get("given up")).toMatchObject({
+    stack: undefined,
+    failures: [{}, { error: "no" }],
+  });
+});
+
+test("store rule 129: the leader logs the jobs whose process was lost", async () => {
+  const store = await QueueStore.current();
+  await store.configure({ maxAttempts: 2, baseMs: 1 });
+  await store.enqueue("a");
+  const lines: string[] = [];
+  const logger = { ...silentLogger, warn: (line: string) => lines.push(line) };
+
+  for (let loss = 0; loss < 2; loss += 1) {
+    await store.worker({ lease: await store.grant() });
+    await store.pass(16_000);
+    store.store.machine.commandDue({ time: store.store.time, formatVersion: 2, logger });
+    await store.pass(100);
+  }
+
+  expect(lines).toEqual([
+    expect.stringMatching(/^the job "a" of the queue "q" has failed in attempt 1: the process /),
+    expect.stringMatching(
+      /^the job "a" of the queue "q" is a dead letter after attempt 2: the process /,
+    ),
+  ]);
+});
+
+test("a job of format version 1 keeps no failures", async () => {
+  const store = new QueueStore();
+  await store.enqueue("a");
+
+  await store.fail(await store.worker(), 1);
+
+  expect(await store.jobs()).toMatchObject([{ error: "r", failures: undefined }]);
+});
