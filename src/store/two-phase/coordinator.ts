@@ -124,7 +124,8 @@ export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
    *
    * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered the
    * decision, and recovery commits all changes or none. The call rejects like a transaction of the store, and with `RAFT_NOT_PREPARED` if the
-   * function throws an error or a source fails to prepare. That error is the `cause`.
+   * function throws an error or a source fails to prepare. That error is the `cause`. This code has the outcome `"unknown"` only if a source
+   * may have committed its change by itself.
    */
   async run<Value>(
     run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,
@@ -163,6 +164,8 @@ class Coordinator {
   readonly #preparing = new Set<string>();
   /** The first failure of a `prepare`. */
   #failure: RaftError | undefined;
+  /** Replaces any other error if a source may have committed by itself. */
+  #doubt: RaftError | undefined;
 
   constructor(shared: Shared, { signal, timeoutMs }: CallOptions) {
     const { settings } = shared.leases;
@@ -187,7 +190,7 @@ class Coordinator {
       decided = await this.#decide(begun);
     } catch (error) {
       if (isRaftError(error) && error.outcome === "rejected") await this.#abort(begun);
-      throw error;
+      throw this.#doubt ?? error;
     }
     return { id: begun.id, value, pending: await this.#commit(decided) };
   }
@@ -276,6 +279,10 @@ class Coordinator {
     } catch (cause) {
       const text = `the source ${format(name)} was not prepared: ${messageOf(cause)}`;
       this.#failure ??= notPrepared(text, cause);
+      if (isRaftError(cause, "RAFT_NOT_PREPARED") && cause.outcome === "unknown") {
+        const doubt = `${text}. Its change may be committed, but those of other sources are not`;
+        this.#doubt = new RaftError(cause.code, doubt, { outcome: "unknown", cause });
+      }
       this.#preparing.delete(name);
       throw cause;
     }

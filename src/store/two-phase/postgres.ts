@@ -5,6 +5,7 @@ import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
+import { guarded } from "./postgres-guard.ts";
 import type { TwoPhaseSource } from "./source.ts";
 
 /** The methods that `postgresSource` uses of a `PoolClient` of the package `pg`. */
@@ -38,8 +39,11 @@ const MAX_SETTING_MS = 2 ** 31 - 1;
 /** The default of `pg`. */
 const DEFAULT_POOL_SIZE = 10;
 
+const TRANSACTION_HAS_FAILED = "25P02";
 const UNDEFINED_OBJECT = "42704";
 const OBJECT_IN_WRONG_STATE = "55000";
+
+const SHOW_ROLES = "SHOW session_authorization; SHOW role";
 
 /** The name of a prepared transaction. All databases of a server share these names, so each source adds a random part to the id. */
 const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
@@ -50,8 +54,8 @@ const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
  * The server needs `max_prepared_transactions` above 0. All processes must connect to the primary, as the same user.
  *
  * `work` gets a connection with an open transaction, in which `lock_timeout`, `statement_timeout` and
- * `idle_in_transaction_session_timeout` are the remaining time. It must await its queries, and must neither end the transaction nor release
- * the connection. If it fails, the connection is closed.
+ * `idle_in_transaction_session_timeout` are the remaining time. It must await its queries. A statement that would end the transaction, such as
+ * `COMMIT`, is not sent, and `prepare` rejects. If `work` fails, the connection is closed.
  *
  * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The source listens for the
  * event `error` of the pool, so that the loss of an idle connection does not end the process.
@@ -68,8 +72,10 @@ export function postgresSource<Connection extends PostgresConnection>(
     prepare(id, work, signal, timeoutMs = Infinity) {
       const deadline = systemClock.now() + timeoutMs;
       return withConnection(pool, prepares, signal, async (db) => {
-        await db.query(beginWithin(deadline - systemClock.now()));
-        const result = await work(db);
+        const begin = beginWithin(deadline - systemClock.now());
+        const roles = rolesIn(await db.query(`${begin}; ${SHOW_ROLES}`));
+        const result = await guarded(db, work);
+        await restoreRoles(db, roles);
         await prepareAs(db, `quorate:${id}:${randomBytes(8).toString("hex")}`);
         return result;
       });
@@ -107,17 +113,38 @@ function beginWithin(leftMs: number): string {
   return ["BEGIN", ...limits.map((name) => `SET LOCAL ${name}_timeout = ${ms}`)].join("; ");
 }
 
+/** Returns the statements that set the roles which `SHOW_ROLES` has returned. `pg` returns one result for each statement. */
+function rolesIn(results: unknown): string {
+  const rows = [results].flat().flatMap((result) => fieldOf(result, "rows"));
+  const valueOf = (name: string): string =>
+    literal(String(rows.map((row) => fieldOf(row, name)).find(Boolean)));
+  return `SET SESSION AUTHORIZATION ${valueOf("session_authorization")}; SET ROLE ${valueOf("role")}`;
+}
+
+/** A prepared transaction belongs to the current role, and the pool could not end that of another role. */
+async function restoreRoles(db: PostgresConnection, roles: string): Promise<void> {
+  const current = await db.query(SHOW_ROLES).catch((cause: unknown) => {
+    if (fieldOf(cause, "code") !== TRANSACTION_HAS_FAILED) throw cause;
+    const text =
+      "PostgreSQL has prepared nothing, because the function has caught the error of a statement: use a savepoint to continue after an error";
+    throw new RaftError("RAFT_NOT_PREPARED", text, { cause });
+  });
+  // Deferred triggers run first, because they must not get the rights of the pool.
+  if (rolesIn(current) !== roles) await db.query(`SET CONSTRAINTS ALL IMMEDIATE; ${roles}`);
+}
+
 async function prepareAs(db: PostgresConnection, gid: string): Promise<void> {
   const { command } = await db.query(`PREPARE TRANSACTION ${literal(gid)}`).catch((cause) => {
     if (!String(fieldOf(cause, "hint")).includes("max_prepared_transactions")) throw cause;
     const text = `${messageOf(cause)}: max_prepared_transactions of the server is too low, and its default is 0. Set it to at least max_connections, and restart PostgreSQL`;
     throw new RaftError("RAFT_NOT_PREPARED", text, { cause });
   });
-  // Without a healthy transaction, the statement succeeds with the tag ROLLBACK.
+  // Without a transaction, the statement succeeds with the tag ROLLBACK.
   if (command === "PREPARE") return;
   throw new RaftError(
     "RAFT_NOT_PREPARED",
-    "PostgreSQL has prepared nothing. Either the function has caught the error of a statement, which needs a savepoint, or it has sent COMMIT or ROLLBACK itself, which it must not do: such a COMMIT cannot be undone",
+    "PostgreSQL has prepared nothing, because the transaction had already ended: use only the connection that the function gets",
+    { outcome: "unknown" },
   );
 }
 

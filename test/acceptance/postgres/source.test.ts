@@ -15,7 +15,12 @@ const hang = (db: PoolClient) => increment(db).then(() => new Promise(() => unde
 const nothing = (): Promise<void> => Promise.resolve();
 
 let server: PostgresServer;
-beforeAll(() => (server = new PostgresServer()).start());
+beforeAll(async () => {
+  await (server = new PostgresServer()).start();
+  await server.column(
+    "create role tenant; create role service; create role app login in role tenant, service",
+  );
+});
 afterAll(() => server.stop());
 
 /** Creates a database with a counter, and a source for it. */
@@ -61,6 +66,124 @@ test("prepare rejects if the work has caught the error of a statement, or has en
   }
 
   expect([await source.prepared(), await count()]).toEqual([[], 0]);
+});
+
+test.each([
+  "commit",
+  "END WORK",
+  "commit and chain",
+  "commit; begin",
+  "rollback; update counter set n = 5",
+  "abort",
+  "prepare transaction 'own'",
+  "select 1;commit",
+  "/* a /* nested */ ' */ commit",
+  "-- it's\ncommit",
+  `select 1 as "'", $a$ $$ ' $a$, 1 as b$c$; commit`,
+  String.raw`select '\'; commit`,
+  String.raw`select '\', e'''\''; commit`,
+])("two-phase rule 13: nothing is committed if the work sends %j", async (text) => {
+  const { source, column, count } = await database();
+  const ways = [
+    (db: PoolClient) => db.query(text),
+    (db: PoolClient) => db.query({ text }).catch(() => increment(db).catch(nothing)),
+    (db: PoolClient) => new Promise((resolve) => db.query(text, resolve)),
+  ];
+
+  for (const send of ways) {
+    const work = (db: PoolClient) => increment(db).then((): unknown => send(db));
+    await expect(source.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
+  }
+
+  const prepared = "select gid from pg_prepared_xacts where database = current_database()";
+  expect([await column(prepared), await count()]).toEqual([[], 0]);
+});
+
+test("two-phase rule 13: the work can use savepoints, and the word commit in texts and comments", async () => {
+  const { source, count } = await database();
+  const texts = [
+    "savepoint s; update counter set n = 7; rollback to s; rollback work to s",
+    `select '; commit', 1 as "; end", case when true then 1 end -- ; abort`,
+    "do $$ begin update counter set n = n + 1; end $$ /* ; commit */",
+  ];
+  const work = async (db: PoolClient) => {
+    expect(db).toBeInstanceOf(Client);
+    for (const text of texts) await db.query(text);
+  };
+
+  await source.prepare("a", work, never);
+  await source.commit("a");
+
+  expect(await count()).toBe(1);
+});
+
+test("two-phase rule 13: the work cannot release its connection, or use it after its end", async () => {
+  const { pool, source, count } = await database();
+  let kept: PoolClient | undefined;
+  const work = async (db: PoolClient) => {
+    await increment((kept = db));
+    db.release();
+    await pool.query("commit");
+  };
+
+  await source.prepare("a", work, never);
+  await source.abort("a");
+
+  await expect(kept && increment(kept)).rejects.toThrow("await each query");
+  expect(await count()).toBe(0);
+});
+
+test("two-phase rule 13: the outcome is unknown if the work has found another way to commit", async () => {
+  const { pool, source } = await database();
+  let own: PoolClient | undefined;
+  pool.on("acquire", (db) => (own = db));
+
+  const prepared = source.prepare("a", async () => own?.query("commit"), never);
+
+  await expect(prepared).rejects.toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown" });
+});
+
+test.each([
+  ["set local role tenant", "app", "reset role"],
+  ["set role tenant", "app", "reset role"],
+  ["select set_config('role', 'tenant', true)", "app", "set role service"],
+  ["reset role", "app", "set role service"],
+  ["set session authorization tenant", "postgres", "reset role"],
+])(
+  "two-phase rule 14: a change commits and aborts after %j, if the pool of %s begins with %j",
+  async (statement, user, first) => {
+    const { pool, source, column, count } = await database({ user, max: 1 });
+    await column("grant all on counter to public");
+    await pool.query(first);
+    const who = async () => (await pool.query<object>("select session_user, current_user")).rows;
+    const before = await who();
+    const work = (db: PoolClient) => db.query(statement).then(() => increment(db));
+
+    await source.prepare("a", work, never);
+    await source.commit("a");
+    await source.prepare("b", work, never);
+    await source.abort("b");
+
+    expect([await source.prepared(), await count(), await who()]).toEqual([[], 1, before]);
+  },
+);
+
+test("two-phase rule 14: deferred triggers run with the role that the work has chosen", async () => {
+  const { source, column } = await database({ user: "app" });
+  await column(`create table seen (name text); grant all on counter, seen to public;
+    create function note() returns trigger language plpgsql
+      as 'begin insert into seen values (current_user); return null; end';
+    create constraint trigger noting after update on counter initially deferred
+      for each row execute function note()`);
+
+  await source.prepare(
+    "a",
+    (db) => db.query("set local role tenant; update counter set n = 1"),
+    never,
+  );
+  await source.commit("a");
+
+  expect(await column("select name from seen")).toEqual(["tenant"]);
 });
 
 test("all of many concurrent commits of one change resolve", async () => {

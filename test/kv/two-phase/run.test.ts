@@ -160,6 +160,17 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
+test("two-phase rule 13: the outcome is unknown if a source may have committed by itself, whatever the function throws", async () => {
+  const shop = await Shop.start();
+  const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
+  shop.b.before.prepare = () => Promise.reject(cause);
+
+  const error = await shop.failure(shop.process().orders.run((tx) => order(tx).catch(refuse)));
+
+  expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
+  expect(await shop.state()).toEqual(NOWHERE);
+});
+
 test("two-phase rule 5: the signal of the caller ends a prepare and the transaction", async () => {
   const shop = await Shop.start();
   const stop = new AbortController();
