@@ -102,6 +102,16 @@ test("a TLS handshake on a slow network outlasts any number of silent strangers"
   await expect(echoed).resolves.toBeUndefined();
 });
 
+test("a client that closes its connection with unread data causes no warning", async () => {
+  const node = await TestNode.start("n1");
+  const { socket } = await greet(node, "client");
+
+  socket.resetAndDestroy();
+
+  await node.clientEnds.until();
+  expect(node.logger.warnings.items).toEqual([]);
+});
+
 test("strangers that send ever new nonsense cannot flood the log", async () => {
   const clock = new ManualTimers();
   const node = await TestNode.start("n1", { clock });

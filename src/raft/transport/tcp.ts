@@ -18,7 +18,7 @@ import { randomUUID } from "node:crypto";
 import type { Socket } from "node:net";
 import { isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
-import { RaftError } from "../errors.ts";
+import { codeOf, RaftError } from "../errors.ts";
 import { checkOptions, hostAndPort, integer, trueOrFalse } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { placeToTake, TcpServer, type Origin } from "./tcp-server.ts";
@@ -376,7 +376,7 @@ export class TcpTransport implements Transport {
         this.#accepted.delete(nodeId);
         this.#peers.get(name)?.onEnded(link);
       }
-      if (error !== undefined)
+      if (isProblem(error))
         this.#warn(socket, `lost the connection of ${name}: ${error.message}`, name);
     });
     context.log.forget(`${socket.remoteHost} ${name}`);
@@ -419,8 +419,7 @@ export class TcpTransport implements Transport {
     connection.greet();
     connection.serve(client, (error) => {
       this.#clients.delete(connection);
-      if (error !== undefined)
-        this.#warn(socket, `lost the connection of a client: ${error.message}`);
+      if (isProblem(error)) this.#warn(socket, `lost the connection of a client: ${error.message}`);
     });
     return undefined;
   }
@@ -437,6 +436,11 @@ export class TcpTransport implements Transport {
     const source = role === "member" ? host : `the ${role} ${JSON.stringify(proven)} at ${host}`;
     this.#context?.log.warn(`${source} ${name}`, `connections from ${source}: ${problem}`);
   }
+}
+
+/** A reset is a normal end: the operating system sends one if the other side closes a connection while data is on its way there. */
+function isProblem(error: Error | undefined): error is Error {
+  return error !== undefined && !["ECONNRESET", "EPIPE"].includes(codeOf(error.cause) ?? "");
 }
 
 function notRunning(): RaftError {
