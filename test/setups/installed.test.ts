@@ -158,6 +158,13 @@ describe("runtimes", { timeout: 300_000 }, () => {
     );
   });
 
+  test.each(["Bun", "Deno"] as const)("a secret says in %s that it needs Node", async (name) => {
+    const env = { QUORATE_SECRET: "a".repeat(32) };
+    expect(await runScenario([...RUNTIMES[name], "member.mjs"], app, env)).toMatch(
+      /^RAFT_UNSUPPORTED: QUORATE_SECRET .*use certificates/,
+    );
+  });
+
   test("members of Node, Bun and Deno form one cluster", async () => {
     const addresses = await startCluster(Object.values(RUNTIMES));
     const env = { ENDPOINTS: addresses.join() };

@@ -2,9 +2,10 @@
 
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import type { AddressInfo } from "node:net";
+import { connect, createServer as createTcpServer } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { hostname } from "node:os";
-import { connect as connectTls, createServer } from "node:tls";
+import nodeTls, { connect as connectTls, createServer } from "node:tls";
 import type { ConnectionOptions } from "node:tls";
 import { inspect } from "node:util";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -94,6 +95,28 @@ describe("a secret", () => {
 
     expect(await n1.logger.warnings.until()).toContain("a secret that this member does not have");
     expect(n1.clients.items).toEqual([]);
+  });
+
+  test("a secret works under node --tls-max-v1.2", async () => {
+    const before = nodeTls.DEFAULT_MAX_VERSION;
+    onTestFinished(() => void (nodeTls.DEFAULT_MAX_VERSION = before));
+    nodeTls.DEFAULT_MAX_VERSION = "TLSv1.2";
+    const n1 = await TestNode.start("n1", { secret });
+
+    const { answers } = await visit(n1.address, { secret });
+
+    expect(await answers()).toBe(true);
+  });
+
+  test.each(["bun", "deno"])("a secret is unsupported in %s, unlike certificates", (runtime) => {
+    process.versions[runtime] = "1";
+    onTestFinished(() => void delete process.versions[runtime]);
+    const unsupported = expect.objectContaining({ code: "RAFT_UNSUPPORTED" }) as Error;
+
+    expect(() => new TcpTransport({ secret })).toThrow(unsupported);
+    vi.stubEnv("QUORATE_SECRET", shop);
+    expect(() => new TcpClientLink()).toThrow(unsupported);
+    expect(() => new TcpClientLink({ tls: certificate("client") })).not.toThrow();
   });
 
   test("a client with a secret refuses a member without one", async () => {
@@ -290,6 +313,67 @@ describe.each([
     });
 
     expect(outcome).toBe("closed");
+  });
+});
+
+/** Starts a balancer, which passes the first bytes of a connection through `change`, or closes it if that returns nothing. Returns its port. */
+async function balancer(
+  { port }: TestNode,
+  change: (first: Buffer, near: Socket) => Buffer | undefined,
+): Promise<number> {
+  const server = createTcpServer((near) => {
+    near
+      .on("error", () => undefined)
+      .once("data", (first: Buffer) => {
+        const changed = change(first, near);
+        if (changed === undefined) return void near.end();
+        const far = connect(port, "127.0.0.1").on("error", () => near.destroy());
+        far.write(changed);
+        near.pipe(far).pipe(near);
+      });
+  });
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return (server.address() as AddressInfo).port;
+}
+
+describe.each([
+  ["a secret", { secret }, { secret }],
+  ["certificates", { tls: certificate("n1") }, { tls: certificate("client") }],
+])("a balancer in front of a member with %s", (_, own, credentials) => {
+  /** The fatal TLS alert unrecognized_name. */
+  const ALERT = Uint8Array.of(21, 3, 3, 0, 2, 2, 112);
+
+  test.each([
+    ["closes the connection", new Uint8Array()],
+    ["sends an alert", ALERT],
+  ])("the balancer can route by name, and the error names SNI if it %s", async (_how, answer) => {
+    const port = await balancer(await TestNode.start("n1", own), (first, near) =>
+      first.includes("localhost") ? first : void near.write(answer),
+    );
+
+    const { answers } = await visit(`localhost:${port}`, credentials);
+
+    expect(await answers()).toBe(true);
+    await expect(visit(`127.0.0.1:${port}`, credentials)).rejects.toThrow("SNI");
+  });
+});
+
+describe.each([
+  ["1", "PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n"],
+  ["2", "\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"],
+])("a balancer with version %s of the PROXY protocol", (_, header) => {
+  test.each([
+    ["nothing", {}, {}, "before it answered"],
+    ["a secret", { secret }, { secret }, "PROXY protocol"],
+    ["certificates", { tls: certificate("n1") }, { tls: certificate("client") }, "PROXY protocol"],
+  ])("a member with %s names the protocol", async (_kind, own, credentials, error) => {
+    const n1 = await TestNode.start("n1", own);
+    const port = await balancer(n1, (first) => Buffer.concat([Buffer.from(header), first]));
+
+    await expect(visit(`127.0.0.1:${port}`, credentials)).rejects.toThrow(error);
+
+    expect(await n1.logger.warnings.until()).toContain("PROXY protocol");
   });
 });
 

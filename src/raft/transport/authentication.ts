@@ -29,6 +29,7 @@ export interface Credentials {
    * The secret of the cluster from `quorate secret`, with at least 32 characters. A client that has it is an operator, so applications get
    * a token from `quorate token NAME` instead. During a change, pass two, the new one first: in a list, or separated by a comma or a line
    * break. Default without `tls`: the content of the file in the environment variable `QUORATE_SECRET_FILE`, or else `QUORATE_SECRET`.
+   * Under Bun and Deno, a secret or a token causes `RAFT_UNSUPPORTED`.
    */
   readonly secret?: string | readonly string[] | undefined;
   /** A certificate instead of a secret. The other side needs one of the same authority. */
@@ -94,6 +95,8 @@ export const memberCredentialRules: Rules<keyof MemberCredentials> = {
  */
 const WITH_SECRET = {
   minVersion: "TLSv1.3",
+  // Overrides `node --tls-max-v1.2`.
+  maxVersion: "TLSv1.3",
   ciphers: "TLS_AES_128_GCM_SHA256",
   ca: [] as string[],
 } as const;
@@ -105,10 +108,11 @@ export class Security {
   /** The last identity that each accepted socket has sent. It is proven when the TLS handshake has succeeded. */
   readonly #claims = new WeakMap<Socket, ReturnType<typeof parseIdentity>>();
 
-  /** Throws `RAFT_INVALID_OPTION`. The caller has checked the rules. */
+  /** Throws `RAFT_INVALID_OPTION` or `RAFT_UNSUPPORTED`. The caller has checked the rules. */
   constructor({ secret, tls, revoked }: MemberCredentials, side: "member" | "client") {
     this.#side = side;
     const found = secretInEnvironment({ secret, tls });
+    if ((found?.secret ?? secret) !== undefined) throwIfSecretsFail(found?.variable ?? "secret");
     try {
       this.#loaded = load({ secret: found?.secret ?? secret, tls, revoked }, side);
     } catch (error) {
@@ -318,6 +322,14 @@ function load({ secret, tls, revoked = [] }: MemberCredentials, side: "member" |
     context: pem ? secureContextFrom(pem) : secret ? createSecureContext(WITH_SECRET) : undefined,
     issuers: [...secrets.map(({ id }) => id), ...authorities.map((each) => each.fingerprint256)],
   };
+}
+
+/** Bun and Deno ignore `pskCallback`, so a correct secret would look like a wrong one. */
+function throwIfSecretsFail(source: string): void {
+  const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in process.versions);
+  if (runtime === undefined) return;
+  const text = `${source} cannot be used, because ${runtime} has no TLS with pre-shared keys`;
+  throw rejection("RAFT_UNSUPPORTED", `${text}: use certificates (the option tls), or run Node`);
 }
 
 function unauthenticated(): RaftError {

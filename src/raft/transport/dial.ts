@@ -2,7 +2,7 @@
 
 import { lookup, type LookupAddress, type LookupOptions } from "node:dns";
 import { once } from "node:events";
-import { connect, type Socket } from "node:net";
+import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { onAbort } from "../util/scope.ts";
 import { parseAddress } from "../util/address.ts";
@@ -89,7 +89,10 @@ async function openSocket(
 ): Promise<FrameSocket> {
   signal.throwIfAborted();
   const target = { ...parseAddress(address), lookup: lookUpOnce };
-  const socket = kind === "plain" ? connect(target) : connectTls({ ...options, ...target });
+  // A balancer can route by this name. It is no IP address, and has no dot at its end (RFC 6066, section 3).
+  const servername = isIP(target.host) === 0 ? target.host.replace(/\.$/, "") : "";
+  const socket =
+    kind === "plain" ? connect(target) : connectTls({ ...options, ...target, servername });
   // `once` listens for errors only until it settles.
   socket.on("error", () => undefined);
   socket.once("connect", onProgress);
@@ -104,6 +107,9 @@ async function openSocket(
   }
 }
 
+const BALANCER_HINT =
+  " (a balancer in between must not use the PROXY protocol, and one that routes by SNI must know the host name)";
+
 function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: unknown): RaftError {
   const code = codeOf(cause) ?? "";
   const text = `cannot connect to ${address}`;
@@ -115,7 +121,9 @@ function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: un
       "RAFT_HANDSHAKE_REFUSED",
       `${text}: it shows a certificate instead of proving the secret`,
     );
-  if (kind === "secret" && /^ERR_SSL_.*ALERT/.test(code))
+  // These alerts come before the other side has looked at the secret.
+  const isEarlyAlert = /UNRECOGNIZED_NAME|PROTOCOL_VERSION|RECORD_OVERFLOW/.test(code);
+  if (kind === "secret" && /^ERR_SSL_.*ALERT/.test(code) && !isEarlyAlert)
     return new RaftError(
       "RAFT_HANDSHAKE_REFUSED",
       `${text}: it does not accept this secret or token`,
@@ -123,10 +131,10 @@ function failureOf(address: string, kind: Way["kind"], socket: Socket, cause: un
   // A server without TLS closes the connection when it receives a TLS handshake. So does one that is killed.
   const hints = {
     plain: "",
-    secret: ": has it stopped, or does it have no secret?",
-    certificate: ": has it stopped, or does it not speak TLS?",
+    secret: `${BALANCER_HINT}: has it stopped, or does it have no secret?`,
+    certificate: `${BALANCER_HINT}: has it stopped, or does it not speak TLS?`,
   };
-  const hint = code === "ECONNRESET" ? hints[kind] : "";
+  const hint = code === "ECONNRESET" || isEarlyAlert ? hints[kind] : "";
   return new RaftError("RAFT_CONNECTION_LOST", `${text}: ${messageOf(cause)}${hint}`, { cause });
 }
 

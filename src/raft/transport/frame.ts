@@ -20,6 +20,9 @@ export const FRAME_HEADER_BYTES = 8;
  */
 const INLINE_BYTES = 4096;
 
+/** The first four bytes of the versions 1 and 2 of the PROXY protocol, read as a length. */
+const PROXY_HEADERS = ["PROX", "\r\n\r\n"].map((text) => Buffer.from(text).readUInt32BE());
+
 const NOTHING = Buffer.alloc(0);
 
 /** A frame that is ready to be written, as a list of buffers. */
@@ -140,7 +143,9 @@ export class FrameParser {
     if (length === 0 || length > this.maxBodyBytes) {
       const text = isTlsRecord(header, offset)
         ? "the other side uses TLS, but this side does not: give certificates to both, or to neither"
-        : `a frame must have 1 to ${this.maxBodyBytes} bytes, got ${length}`;
+        : PROXY_HEADERS.includes(length)
+          ? "a balancer uses the PROXY protocol, which members do not support: turn it off"
+          : `a frame must have 1 to ${this.maxBodyBytes} bytes, got ${length}`;
       throw new RaftError("RAFT_BAD_FRAME", text);
     }
     return length;

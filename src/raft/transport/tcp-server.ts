@@ -7,7 +7,7 @@ import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, Server as TlsServer, type TLSSocket } from "node:tls";
 import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
 import { formatAddress, type Address } from "../util/address.ts";
-import { isRaftError, messageOf } from "../errors.ts";
+import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 import type { Security } from "./authentication.ts";
@@ -64,10 +64,15 @@ export class TcpServer {
     this.#server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
       // A connection that just ends is a check of the port, or was closed by the waiting room.
       const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
+      // OpenSSL does not show the bytes that it has refused.
+      const hint =
+        codeOf(error) === "ERR_SSL_WRONG_VERSION_NUMBER"
+          ? "the caller has no secret or certificate, or a balancer uses the PROXY protocol, so "
+          : "";
       if (!hasEnded)
         this.#warn(
           socket.remoteAddress ?? "unknown",
-          `TLS failed: ${security.failureOf(socket) ?? tlsReason(error, socket)}`,
+          `${hint}TLS failed: ${security.failureOf(socket) ?? tlsReason(error, socket)}`,
         );
       socket.destroy();
     });
