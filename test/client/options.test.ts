@@ -21,7 +21,7 @@ function connectWith(changes: object): { client: KvClient; cluster: FakeCluster 
 const REFUSED: readonly (readonly [changes: object, ...mentions: string[]])[] = [
   [{ link: {} }, "link must be an object with the methods connect, close", "{}, which lacks"],
   [{ endpoints: undefined }, "endpoints must be a list", "undefined"],
-  [{ endpoints: "n1:1" }, "endpoints must be a list", '"n1:1"'],
+  [{ endpoints: "n1:1,n2" }, "endpoints", '"n2"'],
   [{ endpoints: [] }, "endpoints must be a list of one or more addresses"],
   [{ endpoints: ["n1:1", "n2:1", "n1:1"] }, 'endpoints contains "n1:1" twice'],
   [{ endpoints: [""] }, "endpoints", '""'],
@@ -59,6 +59,7 @@ describe("invalid options of connect", () => {
     const text = "127.0.0.1:1, 127.0.0.1:2";
     for (const endpoints of ["127.0.0.1:1", text, ["127.0.0.1:1", "127.0.0.1:2"]]) {
       await expect(connect(endpoints).close()).resolves.toBeUndefined();
+      await expect(connect({ endpoints }).close()).resolves.toBeUndefined();
     }
   });
 

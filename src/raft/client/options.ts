@@ -23,10 +23,10 @@ import { TcpClientLink } from "../transport/tcp-client.ts";
 /** Options for `RaftClient.connect`, and for `connect` of the store. */
 export interface ClientOptions {
   /**
-   * Addresses of members as `host:port`, without duplicates. One is enough, but with several addresses the client also
-   * finds the cluster while some of these members are down.
+   * Addresses of members as `host:port`, without duplicates, in a list or separated by commas. One is enough, but with several
+   * addresses the client also finds the cluster while some of these members are down.
    */
-  readonly endpoints: readonly string[];
+  readonly endpoints: string | readonly string[];
   /**
    * The name of the state machine that the commands and queries are meant for. The client refuses members that run another one,
    * with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
@@ -105,21 +105,23 @@ export type ConnectOptions = string | readonly string[] | ClientOptions;
 
 /** All options with their defaults. */
 export type ClientSettings = {
-  readonly [Name in Exclude<keyof ClientOptions, "stateMachine">]-?: Exclude<
+  readonly [Name in Exclude<keyof ClientOptions, "stateMachine" | "endpoints">]-?: Exclude<
     ClientOptions[Name],
     undefined
   >;
-} & Pick<ClientOptions, "stateMachine">;
+} & Pick<ClientOptions, "stateMachine"> & { readonly endpoints: readonly string[] };
+
+const addressesRule = listOf(
+  "addresses",
+  // No server can be reached at port 0: a server that listens at port 0 gets another port from the system.
+  must(
+    "host:port with a port from 1 to 65535",
+    (value) => typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0,
+  ),
+);
 
 const rules: Rules<keyof ClientOptions> = {
-  endpoints: listOf(
-    "addresses",
-    // No server can be reached at port 0: a server that listens at port 0 gets another port from the system.
-    must(
-      "host:port with a port from 1 to 65535",
-      (value) => typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0,
-    ),
-  ),
+  endpoints: (name, value) => addressesRule(name, listIn(value)),
   // With an invalid link, every call would wait for its deadline and then report that no node answers.
   link: hasMethods("connect", "close"),
   clock: hasMethods(...clockMethods),
@@ -155,18 +157,23 @@ export function clientSettingsOf(
   moreRules: Rules,
   fixedName?: string,
 ): ClientSettings {
-  const parsed = typeof given === "string" ? given.split(/\s*,\s*/) : given;
-  const options: ClientOptions = isList(parsed) ? { endpoints: parsed } : parsed;
+  const options: ClientOptions =
+    typeof given === "string" || isList(given) ? { endpoints: given } : given;
   const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
   checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);
   const { endpoints, link, stateMachine = fixedName } = options;
   const settings = withDefaults(options, defaults);
   return {
     ...settings,
-    endpoints,
+    endpoints: listIn(endpoints),
     stateMachine,
     link: link ?? new TcpClientLink({ clock: settings.clock }),
   };
+}
+
+/** Splits a text at its commas, and returns any other value as it is. */
+function listIn<Other>(given: string | Other): readonly string[] | Other {
+  return typeof given === "string" ? given.trim().split(/\s*,\s*/) : given;
 }
 
 /** `Array.isArray` does not recognize readonly lists. */

@@ -143,8 +143,8 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
  */
 export function connect(options: string | readonly string[] | ConnectOptions): Connected {
   const isShort = !isObject(options) || Array.isArray(options);
-  const endpoints = typeof options === "string" ? options.split(/\s*,\s*/) : options;
-  const { secret, tls, clusterId, ...rest } = (isShort ? { endpoints } : options) as ConnectOptions;
+  const given = isShort ? { endpoints: options } : options;
+  const { secret, tls, clusterId, ...rest } = given as ConnectOptions;
   if (rest.link !== undefined && (secret ?? tls ?? clusterId) !== undefined)
     throwIfInvalid(["link excludes secret, tls and clusterId"]);
   const link = rest.link ?? new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
