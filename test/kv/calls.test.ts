@@ -2,6 +2,7 @@
 
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
+import { transactionFrom } from "../../src/store/client/keys.ts";
 import { RaftClient } from "../../src/raft/client/client.ts";
 import { KvClient } from "../../src/store/client/client.ts";
 import { STORE_NAME } from "../../src/store/protocol/commands.ts";
@@ -169,4 +170,11 @@ test("clients that wait for changes and locks take no places of other reads", as
 
   await clock.settle(Promise.all([a.close(), b.close(), node.stop()]));
   expect(clock.timers).toBe(0);
+});
+
+test("the result of an aborted transaction names the queue that is full", () => {
+  const cause = { status: "full", previous: undefined, queue: "mail" } as const;
+  const result = { status: "aborted", branch: "then", failedAt: 0, cause } as const;
+
+  expect(transactionFrom({ index: 7, result })).toEqual({ index: 7, ...result });
 });

@@ -129,8 +129,8 @@ export function transactionFrom({
 }
 
 function resultFrom(result: OperationResult): OperationResult<KvValue> {
-  const { status, previous } = result;
-  return previous === undefined ? { status, previous } : { status, previous: decoded(previous) };
+  if (result.previous === undefined) return { ...result, previous: undefined };
+  return { ...result, previous: decoded(result.previous) };
 }
 
 /** Converts the value of an entry, a change or a result to the data of the application. */

@@ -88,7 +88,10 @@ const end = variants("JobEnd", {
 });
 
 const versioned = maybe(object({ value: data, index }, "VersionedValue"));
-const result = object({ status: string, previous: versioned }, "OperationResult");
+const result = object(
+  { status: string, previous: versioned, queue: maybe(queue) },
+  "OperationResult",
+);
 const status = choice("ok", "mismatch", "wrong-type", "too-large");
 const written = { index, status, previous: versioned };
 
