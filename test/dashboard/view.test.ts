@@ -68,6 +68,19 @@ test("the members are those of the leader with the highest term, and others that
   ]);
 });
 
+test("a member that does not answer or was killed is not shown as up to date", () => {
+  const members = MEMBERS.map((member) => ({ ...member, entriesBehind: 0 }));
+  const answers = [
+    answer("n1:1", statusOf("n1", { role: "leader", members })),
+    answer("n2:1", statusOf("n2"), false),
+    answer("n3:1", statusOf("n3")),
+  ];
+
+  const view = viewOf(answers, members, new Map([["n3", "killed"]]));
+
+  expect(view.map(({ behind }) => behind)).toEqual([0, undefined, undefined]);
+});
+
 test("the timeline has each state of the last minutes, and notes of all changes", () => {
   const timeline = new Timeline();
   const record = (now: number, ...answers: readonly Answer[]): void =>

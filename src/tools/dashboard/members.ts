@@ -140,7 +140,8 @@ function memberFrom(
       snapshot: status.snapshotIndex,
     },
     disk: status?.disk,
-    behind,
+    // Without new entries, the leader's number would show a dead member as up to date.
+    behind: isAnswering ? behind : undefined,
     problem: isHeld ? undefined : isAnswering ? status?.waitingFor : answer?.problem,
     control,
   };

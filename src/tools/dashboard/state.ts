@@ -45,7 +45,7 @@ export interface Member {
   readonly log: LogPosition | undefined;
   /** `undefined` if the member does not measure it. */
   readonly disk: Disk | undefined;
-  /** Number of entries that the leader has and this member is not known to have. */
+  /** Number of entries that the leader has and this member is not known to have. `undefined` if the member does not answer. */
   readonly behind: number | undefined;
   /** Explains why the member does not answer, or what it waits for. */
   readonly problem: string | undefined;
