@@ -3,6 +3,8 @@
 import cluster from "node:cluster";
 
 if (cluster.isPrimary) {
+  // The workers accept connections themselves. Node's default scheduler can leave a request hanging when a worker dies.
+  cluster.schedulingPolicy = cluster.SCHED_NONE;
   let isStopping = false;
   for (let count = 0; count < 3; count += 1) start();
 
@@ -11,15 +13,19 @@ if (cluster.isPrimary) {
     for (const worker of Object.values(cluster.workers ?? {})) worker?.process.kill("SIGTERM");
   });
 
-  function start() {
+  function start(attempt = 1) {
     const worker = cluster.fork();
     let hasListened = false;
     worker.once("listening", () => (hasListened = true));
-    worker.once("exit", () => {
+    worker.once("exit", (code, signal) => {
       if (isStopping) return;
-      // A worker that fails before it listens would fail again.
+      console.error(`worker ${worker.process.pid} has ended with ${signal ?? `the exit code ${code}`}`);
       if (hasListened) start();
-      else process.exitCode = 1;
+      else if (attempt < 5) start(attempt + 1);
+      else {
+        console.error(`the worker is not replaced, because ${attempt} in a row have ended before they listened`);
+        process.exitCode = 1;
+      }
     });
   }
 } else {

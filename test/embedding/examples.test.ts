@@ -84,3 +84,25 @@ test("the Fastify example runs under node:cluster, and its workers answer their 
   expect(await (await payment).json()).toEqual({ charged: true });
   expect(await stopped).toBe(0);
 });
+
+test("the Fastify example replaces a worker of node:cluster that is killed before it listens", async () => {
+  const [project, port] = [await Project.of("fastify"), await freePorts()];
+  const dying = 'if (cluster.worker?.id === 1) process.kill(process.pid, "SIGKILL"); $&';
+  project.edit("cluster.ts", 'await import("./server.ts");', dying);
+
+  const service = project.run("cluster.ts", { PORT: `${port}` });
+
+  await service.listening(3);
+  expect(service.output).toContain("has ended with SIGKILL");
+  expect(await service.stop()).toBe(0);
+});
+
+test("the Fastify example says why it ends if no worker of node:cluster can start", async () => {
+  const project = await Project.of("fastify");
+  project.edit("cluster.ts", 'await import("./server.ts");', "process.exit(3);");
+
+  const service = project.run("cluster.ts");
+
+  expect(await service.shows(/ended before they listened/g, 3)).toHaveLength(3);
+  expect(service.output).toContain("has ended with the exit code 3");
+});
