@@ -33,10 +33,12 @@ const careless = defineMachine("careless", {
   tables: { counts: table<number>() },
   commands: {
     slowCommand: block,
+    fastCommand: () => blocks.length,
     deepCommand: ({ counts }) => atEndOfStack(() => counts.has("n")),
   },
   queries: {
     slowQuery: block,
+    fastQuery: () => blocks.length,
     deepQuery: ({ counts }) => atEndOfStack(() => counts.has("n")),
     async twoRanges({ counts }, limit: number) {
       const [first, second] = [counts.range(), counts.range({ limit })];
@@ -70,6 +72,21 @@ test("the member gets time of its own between slow commands and queries (embeddi
   const pauses = blocks.slice(1).map(({ from }, at) => from - (blocks[at]?.to ?? 0));
   expect(pauses).toHaveLength(5);
   expect(Math.min(...pauses)).toBeGreaterThanOrEqual(10);
+});
+
+test.each([
+  ["fastCommand", "slowQuery"],
+  ["fastQuery", "slowCommand"],
+] as const)("a %s does not wait for every %s (embedding rule 19)", async (fast, slow) => {
+  const machine = await start();
+  await done(machine.fastCommand());
+  const slowCalls = Promise.all(Array.from({ length: 10 }, () => machine[slow]()));
+  await world.cluster.clock.until(() => blocks.length > 0);
+
+  const blocksBefore = await done(machine[fast]());
+
+  expect(blocksBefore).toBeLessThanOrEqual(2);
+  await done(slowCalls);
 });
 
 test("queries that wait for their turn are dropped when their client has gone", async () => {

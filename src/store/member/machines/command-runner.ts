@@ -123,18 +123,20 @@ export class CommandRunner implements Rewriter {
         this.#afterTurn();
       },
     };
-    this.#runner.host.submitRead({ type: "visit", visit }, handler, 0, "local");
+    const { host, timeLimit } = this.#runner;
+    timeLimit.waitForTurn(() => host.submitRead({ type: "visit", visit }, handler, 0, "local"));
   }
 
   #afterTurn(): void {
     this.#isTurnDue = false;
+    this.#runner.timeLimit.endTurn();
     // The node may answer another read at once. The event loop must come first, because a turn can be long.
     if (this.#waiting.length > 0) this.#runner.timeLimit.defer(() => this.#continue());
     else this.#continue();
   }
 
   #turn(keys: Keys): void {
-    if (this.#isDraining || this.#runner.timeLimit.isResting) return;
+    if (this.#isDraining) return;
     this.#dropAbandoned();
     const { role, id } = this.#runner.host.status();
     if (role === "leader") this.#runSome(keys, id);

@@ -106,7 +106,7 @@ export class QueryRunner {
       };
       if (reader.hasGone) return abandon();
       reader.onGone.add(abandon);
-      if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#turn());
+      if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#continue());
     });
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
@@ -115,15 +115,25 @@ export class QueryRunner {
     return repeated();
   }
 
+  #continue(): void {
+    const { timeLimit } = this.#runner;
+    timeLimit.waitForTurn(() => {
+      try {
+        this.#turn();
+      } finally {
+        timeLimit.endTurn();
+      }
+    });
+  }
+
   #turn(): void {
     const { clock, host, timeLimit } = this.#runner;
     this.#waiting = this.#waiting.filter(({ hasEnded }) => !hasEnded);
     if (this.#waiting.length === 0) return;
-    if (timeLimit.isResting) return timeLimit.defer(() => this.#turn());
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
     const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
     const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
-    if (this.#waiting.length > 0) timeLimit.defer(() => this.#turn());
+    if (this.#waiting.length > 0) timeLimit.defer(() => this.#continue());
     for (const [at, query] of started.entries()) {
       const { label, end } = query;
       const result = results[at] ?? thrown(timeLimit.error(label));

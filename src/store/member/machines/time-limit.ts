@@ -1,6 +1,6 @@
 /**
  * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. A limit of `node:vm` starts a thread each
- * time, so one limit covers all commands or queries of a turn.
+ * time, so one limit covers all commands or queries of a turn. Commands and queries take turns, so that neither can starve the other.
  */
 
 import { createContext, Script } from "node:vm";
@@ -40,6 +40,8 @@ export class TimeLimit {
   #restUntil = -Infinity;
   /** Time of the first `checkAsync` since the event loop has last turned. */
   #busySince: number | undefined;
+  /** The functions that start a turn: at most one for commands and one for queries. The first has the turn. */
+  readonly #line: (() => void)[] = [];
 
   constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
     this.#clock = clock;
@@ -52,14 +54,27 @@ export class TimeLimit {
     if (this.#clock.now() > this.#deadline) throw this.error("the call");
   }
 
+  /** Calls `start` when the earlier turns and the rest after them are over. The caller must then call `endTurn`. */
+  waitForTurn(start: () => void): void {
+    if (this.#line.push(start) > 1) return;
+    if (this.#isResting) this.defer(start);
+    else start();
+  }
+
+  endTurn(): void {
+    this.#line.shift();
+    const [next] = this.#line;
+    if (next !== undefined) this.defer(next);
+  }
+
   /** Whether no task may run now, so that the member can exchange messages with the others. */
-  get isResting(): boolean {
+  get #isResting(): boolean {
     return this.#clock.now() < this.#restUntil;
   }
 
   /** Calls back when the event loop has turned, and the rest is over. */
   defer(callback: () => void): void {
-    if (this.isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
+    if (this.#isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
     else this.#clock.defer(callback);
   }
 
