@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../src/index.ts";
 import type { MachineClient } from "../../src/index.ts";
 import { temporaryFolder } from "../cli/support.ts";
@@ -11,6 +11,7 @@ import { World } from "../kv/support/world.ts";
 import { Lines, start as embedded } from "./members.ts";
 
 let world: World;
+let usedCpuMs = 0;
 let blocks: { readonly from: number; readonly to: number }[] = [];
 
 function block(): void {
@@ -33,6 +34,10 @@ const careless = defineMachine("careless", {
   tables: { counts: table<number>() },
   commands: {
     slowCommand: block,
+    run(_, cpuMs: number) {
+      usedCpuMs += cpuMs;
+      world.cluster.clock.leap(160);
+    },
     fastCommand: () => blocks.length,
     deepCommand: ({ counts }) => atEndOfStack(() => counts.has("n")),
   },
@@ -122,6 +127,22 @@ test("an async query that reads in a loop is interrupted at the time limit (embe
 
   expect(error).toContain("careless.poll was interrupted after 150 ms");
   expect(world.cluster.clock.now() - before).toBeLessThan(250);
+});
+
+test("a command is only blamed for time in which the process has run (embedding rule 9)", async () => {
+  const { run } = await start();
+  const usage = vi.spyOn(process, "cpuUsage");
+  usage.mockImplementation(() => ({ user: 1000 * usedCpuMs, system: 0 }));
+  onTestFinished(() => usage.mockRestore());
+
+  const paused = await done(run(1).catch(String));
+  const logOfPause = world.cluster.log.join();
+  const slow = await done(run(160).catch(String));
+
+  expect(paused).toContain("interrupted after 150 ms, but the process hardly ran");
+  expect(logOfPause).not.toContain("has blocked");
+  expect(slow).toContain("make it faster");
+  expect(world.cluster.log.join()).toContain("careless.run has blocked this member");
 });
 
 test("a stack overflow within a read is no failure of the tables (embedding rule 4)", async () => {

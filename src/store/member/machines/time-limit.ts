@@ -32,6 +32,9 @@ const GRACE_MS = 20;
 /** After a slow turn, no task runs for this part of its duration. Otherwise, the slow turns of commands and queries add up. */
 const REST = 0.2;
 
+const IDLE =
+  "the process hardly ran in this time: it was paused or short of processor time, or the call waits for I/O";
+
 export class TimeLimit {
   readonly #clock: Clock;
   readonly #limitMs: number;
@@ -40,6 +43,9 @@ export class TimeLimit {
   #restUntil = -Infinity;
   /** Time of the first `checkAsync` since the event loop has last turned. */
   #busySince: number | undefined;
+  /** Processor time of the process at `#busySince`, and at the start of the last turn. It only decides the advice in messages. */
+  #busyCpuMs = 0;
+  #turnCpuMs = 0;
   /** The functions that start a turn: at most one for commands and one for queries. The first has the turn. */
   readonly #line: (() => void)[] = [];
 
@@ -82,11 +88,14 @@ export class TimeLimit {
   checkAsync(label: string): void {
     if (this.#deadline < Infinity) return;
     const now = this.#clock.now();
-    if (this.#busySince === undefined) this.#clock.defer(() => (this.#busySince = undefined));
-    this.#busySince ??= now;
+    if (this.#busySince === undefined) {
+      this.#clock.defer(() => (this.#busySince = undefined));
+      this.#busySince = now;
+      this.#busyCpuMs = cpuMs();
+    }
     if (now <= this.#busySince + this.#limitMs) return;
     this.#restAfter(this.#busySince);
-    throw this.error(label);
+    throw this.error(label, this.#busyCpuMs);
   }
 
   #restAfter(startedAt: number): void {
@@ -96,9 +105,12 @@ export class TimeLimit {
     if (blockedMs > SLOW_MS) this.#restUntil = now + REST * blockedMs;
   }
 
-  error(label: string): Error {
-    const text = `${label} was interrupted after ${this.#limitMs} ms, because it blocks the member`;
-    return rejection("RAFT_COMMAND_FAILED", `${text}: make it faster, or raise commandTimeoutMs`);
+  error(label: string, startCpuMs: number = this.#turnCpuMs): Error {
+    const why = wasIdle(startCpuMs, this.#limitMs)
+      ? `but ${IDLE}`
+      : "because it blocks the member: make it faster, or raise commandTimeoutMs";
+    const text = `${label} was interrupted after ${this.#limitMs} ms, ${why}`;
+    return rejection("RAFT_COMMAND_FAILED", text);
   }
 
   /**
@@ -130,6 +142,7 @@ export class TimeLimit {
       }
     };
     const turnStartedAt = clock.now();
+    this.#turnCpuMs = cpuMs();
     try {
       this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS);
     } catch (error) {
@@ -142,11 +155,25 @@ export class TimeLimit {
     const late = running === tasks[results.length] ? running : undefined;
     const blocking = late ?? slow;
     if (blocking !== undefined)
-      logger.warn(`${blocking.label} has blocked this member for more than ${SLOW_MS} ms`);
+      logger.warn(
+        wasIdle(this.#turnCpuMs, Math.min(SLOW_MS, this.#limitMs))
+          ? `${blocking.label} took more than ${SLOW_MS} ms, but ${IDLE}`
+          : `${blocking.label} has blocked this member for more than ${SLOW_MS} ms`,
+      );
     if (late === undefined || late.wasSlow) return { results, late };
     late.wasSlow = true;
     return { results, late: undefined };
   }
+}
+
+/** Whether the process has computed for less than half of `durationMs` since its processor time was `startCpuMs`. */
+function wasIdle(startCpuMs: number, durationMs: number): boolean {
+  return cpuMs() - startCpuMs < durationMs / 2;
+}
+
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
 }
 
 let sandbox: { readonly script: Script; readonly context: { run?: unknown } } | undefined;
