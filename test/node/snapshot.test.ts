@@ -629,3 +629,16 @@ test("frequent snapshots on slow disks with several writes in flight are kept as
   });
   expect(applied).toBeGreaterThan(20);
 });
+
+test("a member logs the start and the end of a snapshot that it receives", async () => {
+  const { cluster, leader } = await withLatecomer();
+
+  await cluster.boot("n3");
+  await cluster.agreement();
+
+  expect(cluster.log.filter((line) => line.includes("snapshot"))).toEqual([
+    expect.stringMatching(`^receives a snapshot up to entry \\d+ from ${leader.id}$`),
+    expect.stringMatching(/^has received the snapshot up to entry \d+ \(.+B\)$/),
+  ]);
+  await cluster.stop();
+});

@@ -18,6 +18,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
 import { snapshotChannel } from "../../util/channels.ts";
+import { sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";
 import { snapshotId, SnapshotTaker } from "./taker.ts";
@@ -82,6 +83,10 @@ export class Snapshots {
     this.#taker = new SnapshotTaker(context);
     this.#lostState = new LostState(context);
     this.#receiver = new SnapshotReceiver(context, {
+      onBegin: ({ from, snapshot: { lastIncluded } }) =>
+        context.logger.info(
+          `receives a snapshot up to entry ${lastIncluded.index} from ${nameOf(from)}`,
+        ),
       onComplete: (message) => this.#onComplete(message),
       drop: (dropped) => this.#drop(dropped),
       hasRoomFor: (bytes) => context.space.canReceive(bytes),
@@ -320,6 +325,10 @@ export class Snapshots {
     const { snapshot } = message;
     this.#kept.add(snapshot.id);
     this.#receivedId = snapshot.id;
+    const size = sizeOf(this.#receiver.receivedBytes);
+    this.#context.logger.info(
+      `has received the snapshot up to entry ${snapshot.lastIncluded.index} (${size})`,
+    );
     if (!this.#lostState.wants(message)) return this.#context.report({ type: "message", message });
     // Not for the core: the sender need not be the leader.
     this.#requestedId = snapshot.id;

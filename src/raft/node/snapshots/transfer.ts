@@ -127,6 +127,8 @@ type Context = Pick<NodeContext, "storage" | "track"> & {
 };
 
 export interface ReceiverOptions {
+  /** The first chunk of a snapshot has arrived. */
+  readonly onBegin?: (message: SnapshotChunk) => void;
   /** All chunks are durable. From now on the caller decides when to drop the snapshot. */
   readonly onComplete: (message: InstallSnapshot) => void;
   /** Removes the chunks of an incomplete snapshot that is no longer needed. */
@@ -178,6 +180,7 @@ export class SnapshotReceiver {
       if (term === this.#incoming?.term && lastIncluded.index < this.#incoming.index) return;
       this.#discard();
       this.#incoming = { id, index: lastIncluded.index, term, next: 0, isComplete: false };
+      this.#options.onBegin?.(message);
     }
     const incoming = this.#incoming;
     if (incoming?.id !== id) return this.#respond(message, 0);
