@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { settingsOf } from "../../src/store/embed/options.ts";
 import { connect } from "../../src/index.ts";
 import { MemoryNetwork, memoryStorage } from "../../src/raft/index.ts";
-import type { EmbedOptions } from "../../src/index.ts";
+import type { Embedded, EmbedOptions } from "../../src/index.ts";
 import { freePorts, occupy, temporaryFolder } from "../cli/support.ts";
 import { manualSystemTime } from "../support/strangers.ts";
 import { certificate } from "../transport/fixtures.ts";
@@ -270,4 +270,23 @@ test("members use a storage and a transport of the user (embedding rule 18)", as
   await first?.put("key", 1);
 
   expect(await second?.get("key")).toMatchObject({ value: 1 });
+});
+
+/** Starts a member in `network`. All but the member `a` ask to join it. */
+function startIn(network: MemoryNetwork, id: string): Promise<Embedded> {
+  const address = `${id}:1`;
+  const [transport, link] = [network.transport(address), network.clientLink(`client of ${id}`)];
+  const options = { id, address, peers: { a: "a:1" }, join: id !== "a" };
+  return start({ ...options, storage: memoryStorage(), transport, link });
+}
+
+test("a member with a transport of the user asks to join over the link (embedding rule 18)", async () => {
+  const network = new MemoryNetwork();
+  const first = await startIn(network, "a");
+  await first.put("key", 1);
+
+  const second = await startIn(network, "b");
+
+  await second.ready({ timeoutMs: 10_000 });
+  expect(await second.get("key")).toMatchObject({ value: 1 });
 });

@@ -76,6 +76,7 @@ export interface EmbedOptions
 export interface Settings extends MemberSettings {
   readonly tcp: TcpTransportOptions;
   readonly transport: Transport | undefined;
+  readonly link: ClientLink | undefined;
   /** The addresses of the other peers. */
   readonly others: readonly string[];
   readonly asksToJoin: boolean;
@@ -160,6 +161,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
     },
     tcp: { listen, secret, tls, revoked, insecure, maxClients },
     transport: given.transport,
+    link: given.link,
     others,
     asksToJoin: given.join === true && others.length > 0,
   };

@@ -7,6 +7,7 @@ import type { AddressInfo } from "node:net";
 import { messageOf } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { ClientLink, Transport } from "../../raft/interfaces/transport.ts";
 import { KvClient } from "../client/client.ts";
 import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../raft/transport/tcp.ts";
@@ -95,9 +96,16 @@ export async function serve(
 }
 
 /** Returns the transport, and the link with which the member asks to be added. */
-function networkOf({ tcp, transport: own, member }: Settings, onRenewable: Service["onRenewable"]) {
+function networkOf(
+  { tcp, transport: own, link: shared, member }: Settings,
+  onRenewable: Service["onRenewable"],
+): { readonly transport: Transport; readonly link: ClientLink } {
+  if (own !== undefined && shared !== undefined) {
+    // The client of the service has the same link, and closes it.
+    const link = { connect: shared.connect.bind(shared), close: () => Promise.resolve() };
+    return { transport: own, link };
+  }
   const link = new TcpClientLink({ secret: tcp.secret, tls: tcp.tls, clusterId: member.clusterId });
-  if (own !== undefined) return { transport: own, link };
   const transport = new TcpTransport(tcp);
   onRenewable((credentials) => {
     transport.setCredentials(credentials);
@@ -119,7 +127,7 @@ async function freeAddress(): Promise<string> {
 /** Asks the peers to add the member, until it has a cluster. That can also happen because the peers found one together with it. */
 async function askToJoin(
   member: Member,
-  cluster: { readonly endpoints: readonly string[]; readonly link: TcpClientLink },
+  cluster: { readonly endpoints: readonly string[]; readonly link: ClientLink },
   running: Scope,
   logger: Logger,
 ): Promise<void> {
