@@ -290,3 +290,29 @@ test("a member with a transport of the user asks to join over the link (embeddin
   await second.ready({ timeoutMs: 10_000 });
   expect(await second.get("key")).toMatchObject({ value: 1 });
 });
+
+test("a member asks to join again if its addition is cancelled (embedding rule 15)", async () => {
+  let isMute = true;
+  let addedAt = Infinity;
+  const network = new MemoryNetwork({
+    policy(message) {
+      if (message.type === "AppendEntriesResponse")
+        return isMute && message.success && message.matchIndex >= addedAt ? [] : [0];
+      const entries = message.type === "AppendEntries" ? message.entries : [];
+      const last = entries.findLast((entry) => entry.kind === "configuration");
+      if (last?.configuration.change?.state === "pending") addedAt = last.index;
+      // The new member never learns of the cancellation.
+      return last?.configuration.change?.state === "cancelled" ? [] : [0];
+    },
+  });
+  const first = await startIn(network, "a");
+  const second = await startIn(network, "b");
+  while ((await second.member.status()).members.length < 2) await once(second.member, "members");
+  await first.cancelMemberChange();
+
+  isMute = false;
+
+  while ((await first.member.status()).members[1]?.learner !== false)
+    await once(first.member, "members");
+  expect((await first.member.status()).members).toHaveLength(2);
+});

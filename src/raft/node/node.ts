@@ -336,7 +336,8 @@ export class RaftNode<
    * Adds and removes members. Resolves when the new configuration is committed: the data of removed members may then be deleted.
    * To give a member a new disk, name it in both lists. Call it on the leader.
    *
-   * A repeated call is carried out only once. A change that has begun goes on if the call ends early, also under a new leader.
+   * A repeated call is carried out only once. A change that has begun goes on if the call ends early, also under a new leader. But if it only
+   * adds members, and one of them has made no progress for 20 election timeouts, the next change cancels it.
    * Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_CHANGE_PENDING`, `RAFT_CHANGE_UNSAFE`, `RAFT_WRONG_NODE`,
    * `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE` if another member answers at an address, `RAFT_REPLACED` if the change is
    * cancelled, and with the outcome `"unknown"` with `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` or `RAFT_STOPPED`.

@@ -8,6 +8,7 @@ import { messageOf } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { ClientLink, Transport } from "../../raft/interfaces/transport.ts";
+import type { NodeStatus } from "../../raft/node/status.ts";
 import { KvClient } from "../client/client.ts";
 import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../raft/transport/tcp.ts";
@@ -124,7 +125,10 @@ async function freeAddress(): Promise<string> {
   return `127.0.0.1:${port}`;
 }
 
-/** Asks the peers to add the member, until it has a cluster. That can also happen because the peers found one together with it. */
+/**
+ * Asks the peers to add the member, until it is a voter. That can also happen because the peers found a cluster together with it. If the leader
+ * cancels the addition, the member's own log may still list it, so the leader's list decides.
+ */
 async function askToJoin(
   member: Member,
   cluster: { readonly endpoints: readonly string[]; readonly link: ClientLink },
@@ -132,14 +136,21 @@ async function askToJoin(
   logger: Logger,
 ): Promise<void> {
   const { id, address } = member.status();
-  const isOutside = (): boolean => !member.status().members.some((each) => each.id === id);
+  const selfIn = ({ members }: Pick<NodeStatus, "members">) =>
+    members.find((each) => each.id === id);
   const client = KvClient.connect(cluster);
   const options = { signal: running.signal };
   let problem = "";
-  while (!running.hasEnded && isOutside()) {
+  const isOutside = async (): Promise<boolean> => {
+    const own = member.status();
+    if (selfIn(own) !== undefined && own.waitingFor === undefined) return false;
+    const listed = selfIn(await client.waitForLeader(options));
+    // The leader may list another disk of this name.
+    return listed === undefined || selfIn(member.status()) === undefined;
+  };
+  while (!running.hasEnded && selfIn(member.status())?.learner !== false) {
     try {
-      await client.waitForLeader(options);
-      if (isOutside()) await client.changeMembers({ add: [{ id, address }] }, options);
+      if (await isOutside()) await client.changeMembers({ add: [{ id, address }] }, options);
     } catch (error) {
       if (!running.hasEnded && messageOf(error) !== problem)
         logger.warn(`has not been added to the cluster yet: ${messageOf(error)}`);

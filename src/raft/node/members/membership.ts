@@ -6,6 +6,7 @@
 import { nameOf } from "../../core/founding.ts";
 import {
   configurationAt,
+  has,
   isRemoved,
   isSameChange,
   lastConfiguration,
@@ -60,6 +61,9 @@ type MembersDriver = Pick<
   "raft" | "members" | "leaderHint" | "notLeaderError" | "onPeer" | "requestChange"
 >;
 
+/** A new member that makes no progress for so many election timeouts loses its place to the next change. */
+const ABANDONED_AFTER_TIMEOUTS = 20;
+
 const changeRules = {
   add: listOfItems((name, value) =>
     validateOptions(name, value, newMemberRules, ["id", "address"]),
@@ -79,6 +83,8 @@ export class Membership {
   readonly #settings: Settings;
   readonly #driver: MembersDriver;
   readonly #waiters: Waiters;
+  /** When this member has last accepted a request. */
+  #acceptedAt = -Infinity;
 
   constructor(settings: Settings, driver: MembersDriver, waiters: Waiters) {
     this.#settings = settings;
@@ -101,6 +107,7 @@ export class Membership {
       ),
     );
     await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    if (this.#isAbandoned(found)) await this.#giveUp(signal);
     const request = this.#requestFor(add, remove, found);
     await this.#assertMajority(request, found, signal);
     const { peers } = this.#driver.raft.status();
@@ -129,6 +136,32 @@ export class Membership {
 
   get #state(): Readonly<RaftState> {
     return this.#driver.raft.state;
+  }
+
+  /**
+   * Whether the change in progress only adds members, and waits for one that has long been silent or stored nothing. Members ask to be added by
+   * themselves, so there may be no operator who cancels it. A request that adds the same member (`wanted`) waits for it instead.
+   */
+  #isAbandoned(wanted: readonly Member[]): boolean {
+    const { configuration, waitsFor } = this.#driver.raft.status();
+    const { leadership, now, options } = this.#state;
+    if (leadership === undefined || waitsFor?.type !== "catch-up") return false;
+    if (configuration.change?.remove.length !== 0) return false;
+    return waitsFor.members.some((id) => {
+      const peer = leadership.progress.get(id);
+      if (peer === undefined || has(wanted, id)) return false;
+      const heardAt = Math.max(leadership.startedAt, this.#acceptedAt, peer.heardAt);
+      const silentTimeouts = (now - heardAt) / options.electionTimeoutMs;
+      return Math.max(silentTimeouts, peer.health.idleChecks) >= ABANDONED_AFTER_TIMEOUTS;
+    });
+  }
+
+  async #giveUp(signal: AbortSignal | undefined): Promise<void> {
+    const { change } = configurationOf(this.#state);
+    const text = `cancels a change of the members (${change && describeChange(change)}): a new member makes no progress, and another change waits`;
+    this.#settings.logger.warn(text);
+    await this.cancel(signal);
+    await this.#waiters.admit(signal, this.#driver.notLeaderError);
   }
 
   /**
@@ -325,6 +358,7 @@ export class Membership {
       const { currentTerm: term, configurations } = this.#state;
       if (answer === "accepted") accepted = { term, index: latest(configurations).index };
       else refusal = this.#refusalOf(answer);
+      if (answer === "accepted") this.#acceptedAt = this.#state.now;
     });
     try {
       return await this.#waiters.until(signal, () => {
