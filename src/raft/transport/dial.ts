@@ -4,13 +4,16 @@ import { lookup, type LookupAddress, type LookupOptions } from "node:dns";
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
-import { onAbort } from "../util/scope.ts";
+import { onAbort, Scope } from "../util/scope.ts";
 import { parseAddress } from "../util/address.ts";
 import { codeOf, isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { FrameSocket, HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 import { connectAborted } from "./peers.ts";
 import type { Security, Way } from "./authentication.ts";
+
+/** Time in milliseconds after which `dialAny` also tries the next address. */
+const NEXT_ADDRESS_MS = 200;
 
 export interface DialOptions {
   readonly security: Security;
@@ -62,6 +65,40 @@ export async function dial<Result>(
   } finally {
     timer.cancel();
   }
+}
+
+/**
+ * Like `dial`, for several addresses of one member. The next attempt starts when one has failed, or after `NEXT_ADDRESS_MS` (RFC 8305). The first
+ * success ends the other attempts. If all fail, this rejects with the error of the first address.
+ */
+export async function dialAny<Result>(
+  addresses: readonly [string, ...string[]],
+  options: DialOptions,
+  greet: (socket: FrameSocket, address: string) => Promise<Result>,
+): Promise<Result> {
+  const { clock, controller: all } = options;
+  const attempts: Promise<Result>[] = [];
+  const controllers = new Set<AbortController>();
+  let hasWinner = false;
+  for (const address of new Set(addresses)) {
+    if (hasWinner || (all.signal.aborted && attempts.length > 0)) break;
+    const controller = new AbortController();
+    controllers.add(controller);
+    if (all.signal.aborted) controller.abort(all.signal.reason);
+    onAbort(all.signal, () => controller.abort(all.signal.reason));
+    const attempt = dial(address, { ...options, controller }, async (socket) => {
+      const result = await greet(socket, address);
+      controller.signal.throwIfAborted();
+      hasWinner = true;
+      for (const other of controllers) if (other !== controller) other.abort();
+      return result;
+    });
+    attempts.push(attempt);
+    const patience = new Scope(clock).endAfter(NEXT_ADDRESS_MS);
+    await patience.race(attempt).catch(() => undefined);
+    patience.dispose();
+  }
+  return await Promise.any(attempts).catch(() => Promise.race(attempts));
 }
 
 /** During a change of the secret, the other side may not have the first of two secrets yet. */

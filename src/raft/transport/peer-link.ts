@@ -47,6 +47,8 @@ const KEEP_ALIVE = Buffer.from([0xc0]);
 export class PeerLink {
   readonly peer: PeerIdentity;
   readonly run: string;
+  /** The IP address at the other end of the connection. */
+  readonly remoteHost: string;
   /** Maximum time without received data, in milliseconds. */
   readonly #maxSilenceMs: number;
   readonly #socket: FrameSocket;
@@ -72,6 +74,7 @@ export class PeerLink {
     this.#socket = socket;
     this.peer = peer;
     this.run = run;
+    this.remoteHost = socket.remoteHost;
     this.#maxSilenceMs = SILENT_INTERVALS * keepAliveMs;
     this.#context = context;
     this.#onClose = onClose;

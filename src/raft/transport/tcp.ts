@@ -15,14 +15,14 @@
  */
 
 import { randomUUID } from "node:crypto";
-import type { Socket } from "node:net";
-import { isLoopback, parseAddress } from "../util/address.ts";
+import { isIP, type Socket } from "node:net";
+import { addressFrom, formatAddress, isLoopback, parseAddress } from "../util/address.ts";
 import type { NodeId } from "../core/types.ts";
 import { codeOf, RaftError } from "../errors.ts";
 import { checkOptions, hostAndPort, integer, trueOrFalse } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { placeToTake, TcpServer, type Origin } from "./tcp-server.ts";
-import { abortWith, dial } from "./dial.ts";
+import { abortWith, dialAny } from "./dial.ts";
 import { FrameSocket } from "./frame-socket.ts";
 import { answerHandshake, greetAs, greetAsRelay, refuse, welcome } from "./handshake.ts";
 import type { AcceptedClient, Refused } from "./handshake.ts";
@@ -217,10 +217,14 @@ export class TcpTransport implements Transport {
     const controller = new AbortController();
     this.#questions.add(controller);
     const detach = abortWith(signal, controller, address);
+    const links = this.#links().filter(({ peer }) => peer.address === address);
+    const addresses = [address, ...links.flatMap(seenAddressOf)] as const;
     try {
-      return await dial(address, { ...context, controller }, (socket) =>
-        greetAs("identify", socket, address, context.clusterId),
-      );
+      return await dialAny(addresses, { ...context, controller }, async (socket, dialled) => {
+        const answer = await greetAs("identify", socket, dialled, context.clusterId);
+        if (dialled === address || links.some(({ run }) => run === answer.run)) return answer;
+        throw new RaftError("RAFT_WRONG_NODE", `another process listens at ${dialled}`);
+      });
     } finally {
       detach();
       this.#questions.delete(controller);
@@ -249,11 +253,13 @@ export class TcpTransport implements Transport {
     const controller = new AbortController();
     this.#relays.add(controller);
     const detach = abortWith(signal, controller, address);
+    const links = this.#links().filter(({ peer }) => peer.name === name);
+    const others = links.flatMap((link) => [link.peer.address, ...seenAddressOf(link)]);
     try {
-      const connection = await dial(address, { ...context, controller }, async (socket) => {
-        await greetAsRelay(socket, context, name, stated);
-        return new TcpConnection(socket, context.clock);
-      });
+      const opened = await dialAny([address, ...others], { ...context, controller }, (socket) =>
+        greetAsRelay(socket, context, name, stated).then(() => socket),
+      );
+      const connection = new TcpConnection(opened, context.clock);
       context.clock.defer(() => connection.serve(handler, () => this.#relays.delete(controller)));
       return connection;
     } catch (error) {
@@ -276,6 +282,12 @@ export class TcpTransport implements Transport {
     for (const client of this.#clients.keys()) client.close();
     for (const dialled of [...this.#questions, ...this.#relays]) dialled.abort(notRunning());
     await this.#server?.close();
+  }
+
+  /** Returns the open connections to peers. The accepted ones come first, beginning with the newest. */
+  #links(): readonly PeerLink[] {
+    const dialled = [...this.#peers.values()].flatMap(({ link }) => link ?? []);
+    return [...[...this.#accepted.values()].toReversed(), ...dialled];
   }
 
   /** Returns a connection to the store that must receive the message, or to any store of a name, if there is one. */
@@ -441,6 +453,16 @@ export class TcpTransport implements Transport {
 /** A reset is a normal end: the operating system sends one if the other side closes a connection while data is on its way there. */
 function isProblem(error: Error | undefined): error is Error {
   return error !== undefined && !["ECONNRESET", "EPIPE"].includes(codeOf(error.cause) ?? "");
+}
+
+/**
+ * Returns the IP address of a connected peer with its port, if the peer's own address has a host name. After the peer has moved, name servers
+ * return its former IP address for a while, or none.
+ */
+function seenAddressOf({ peer, remoteHost: host }: PeerLink): readonly string[] {
+  const own = addressFrom(peer.address);
+  if (own === undefined || isIP(own.host) !== 0 || isIP(host) === 0) return [];
+  return [formatAddress({ host, port: own.port })];
 }
 
 function notRunning(): RaftError {
