@@ -193,6 +193,8 @@ export interface DurableState {
    * after the last call has settled. `close` must end it soon.
    */
   reclaim?(effort: ReclaimEffort): Promise<void>;
+  /** Like `Storage.checkFiles`, for the files of the state. */
+  checkFiles?(): Promise<string | undefined>;
   /**
    * Deletes the state and returns its space: after a crash, `open` finds the whole state or none. The node calls it just before
    * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.

@@ -120,6 +120,12 @@ export interface Storage {
   /** Deletes a backup of `keepAside`, because the repair has failed and the state is unchanged. */
   dropAside?(place: string): Promise<void>;
 
+  /**
+   * Resolves with the path of an open file that was deleted, moved or replaced, if there is one. Writes to such a file succeed, but the next
+   * `open` does not find them. The node calls it every second, and after a failure. It ignores a rejection.
+   */
+  checkFiles?(): Promise<string | undefined>;
+
   /** Waits for running operations and releases all resources. Calls after the first have no further effect. */
   close(): Promise<void>;
 }

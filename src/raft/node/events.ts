@@ -20,7 +20,7 @@ export interface RaftNodeEvents {
   members: [members: readonly MemberStatus[]];
   /**
    * An error has stopped the node. As with every emitter, Node ends the process if there is no listener, so that a supervisor can
-   * restart it.
+   * restart it. If the files of the node were deleted, it keeps them open, and `stopped` only follows after `stop()`.
    */
   error: [failure: RaftError];
   /** The node has stopped. `failure` is the error that stopped it, or `undefined` after `stop()`. */

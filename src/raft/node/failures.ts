@@ -1,8 +1,68 @@
-/** Errors of a node that cannot continue. */
+/** Errors of a node that cannot continue, and the watch over its files. */
 
 import { InvariantViolation } from "../core/assert.ts";
 import type { OldCopy } from "../core/assert.ts";
 import { isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
+import { Scope } from "../util/scope.ts";
+import type { Settings } from "./options.ts";
+
+/** Time in milliseconds between two checks of the files, and between two log lines after their loss. */
+const CHECK_MS = 1000;
+const REMINDER_MS = 60_000;
+
+/**
+ * Notices that the files of a member were deleted or replaced. Writes to them still succeed, but are gone after a restart. The open files may
+ * be the last copy of the data, so the member keeps them until it is stopped.
+ */
+export class FileWatch {
+  /** The error that describes the loss, once it was noticed. */
+  loss: RaftError | undefined;
+  readonly #settings: Settings;
+  readonly #keeping: Scope;
+  #checkAt = 0;
+
+  constructor(settings: Settings) {
+    this.#settings = settings;
+    this.#keeping = new Scope(settings.clock);
+  }
+
+  /** Starts a check if one is due. Only one runs at a time, however slow the disk is. */
+  onTurn(now: number, onLoss: (loss: RaftError) => void): void {
+    if (now < this.#checkAt) return;
+    this.#checkAt = Infinity;
+    void this.check().then((loss) => {
+      if (loss === undefined) this.#checkAt = now + CHECK_MS;
+      else onLoss(loss);
+    });
+  }
+
+  /** Resolves with `loss`. Never rejects. */
+  async check(): Promise<RaftError | undefined> {
+    const { storage, stateMachine } = this.#settings;
+    for (const owner of [storage, stateMachine.durable]) {
+      const path = await owner?.checkFiles?.().catch(() => undefined);
+      if (path === undefined) continue;
+      const text =
+        `${path} was deleted, moved or replaced while the member was running, so the member acknowledges no more writes. ` +
+        `Its open files may be the last copy of the data: process ${process.pid} keeps them until the member is stopped`;
+      return (this.loss ??= new RaftError("RAFT_STORAGE_FAILED", text));
+    }
+    return this.loss;
+  }
+
+  /** Resolves after `release`. Until then, it logs the loss at intervals, and its timer keeps the process alive. */
+  async keep({ code, message }: RaftError): Promise<void> {
+    for (;;) {
+      await this.#keeping.sleep(REMINDER_MS);
+      if (this.#keeping.hasEnded) return;
+      this.#settings.logger.error(`${code}: ${message}`);
+    }
+  }
+
+  release(): void {
+    this.#keeping.end();
+  }
+}
 
 /** Converts what has stopped the member `name`. Some invariants fail if an operator starts a member from an old copy of its data. */
 export function fatalError(cause: unknown, name: string): RaftError {

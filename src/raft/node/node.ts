@@ -34,7 +34,7 @@ import type { Diagnostics, NodeStatus } from "./status.ts";
 import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
-import { applyError, fatalError } from "./failures.ts";
+import { applyError, fatalError, FileWatch } from "./failures.ts";
 import { Handover } from "./members/handover.ts";
 import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
@@ -106,6 +106,7 @@ export class RaftNode<
   readonly #handover: Handover;
   readonly #removal: Removal;
   readonly #healthLog: HealthLog;
+  readonly #files: FileWatch;
   readonly #leaderTask: LeaderTaskCaller;
   #stopping: Promise<void> | undefined;
   #failure: RaftError | undefined;
@@ -156,6 +157,7 @@ export class RaftNode<
     this.#handover = new Handover(settings, this.#driver, this.#waiters);
     this.#removal = new Removal(settings, this.#driver);
     this.#healthLog = new HealthLog(settings.logger);
+    this.#files = new FileWatch(settings);
     this.#leaderTask = new LeaderTaskCaller(settings, this.#driver);
     this.#events = new Events(this, settings.clock, this.#driver);
   }
@@ -281,8 +283,9 @@ export class RaftNode<
   status(): NodeStatus {
     const status = statusOf(this.#driver, this.#settings);
     if (this.#stopping === undefined) return status;
+    const stopped = { ...status, waitingFor: this.#files.loss?.message ?? status.waitingFor };
     // A stopped node reports itself as a follower, so that leader-only jobs do not act on a stale status.
-    return { ...status, role: "follower", leader: undefined, leaderHint: undefined, peers: [] };
+    return { ...stopped, role: "follower", leader: undefined, leaderHint: undefined, peers: [] };
   }
 
   /** Describes this member for a bug report, without commands and without the state of the state machine. */
@@ -411,6 +414,7 @@ export class RaftNode<
   stop(): Promise<void> {
     const end = (): Promise<void> =>
       this.#end(new RaftError("RAFT_STOPPED", "the node was stopped"));
+    this.#files.release();
     this.#left ??= this.#handover.hasSuccessor ? this.#handover.leave().then(end) : end();
     return this.#left;
   }
@@ -446,9 +450,13 @@ export class RaftNode<
   #fail(error: unknown): void {
     if (this.#stopping !== undefined) return;
     const failure = fatalError(error, this.id);
+    this.#noteFailure(failure);
+    void this.#end(failure);
+  }
+
+  #noteFailure(failure: RaftError): void {
     this.#failure = failure;
     this.#settings.logger.error(`${this.id} stops: ${failure.code}: ${failure.message}`);
-    void this.#end(failure);
   }
 
   #end(
@@ -471,10 +479,17 @@ export class RaftNode<
       logger.error(`closing the ${what}: ${messageOf(error)}`);
     await transport.close().catch(report("transport"));
     await this.#driver.idle();
+    // A deleted folder can cause another error before the next check.
+    const loss = this.#failure && (await this.#files.check());
+    if (loss !== undefined) {
+      if (loss !== this.#failure) this.#noteFailure(loss);
+      clock.defer(() => this.emit("error", loss));
+      await this.#files.keep(loss);
+    }
     await closeData(this.#settings).catch(report("storage"));
     clock.defer(() => {
       try {
-        if (this.#failure !== undefined) this.emit("error", this.#failure);
+        if (this.#failure !== undefined && loss === undefined) this.emit("error", this.#failure);
       } finally {
         this.emit("stopped", this.#failure);
       }
@@ -487,6 +502,7 @@ export class RaftNode<
     if (this.#stopping !== undefined) return;
     this.#events.onTurn(startedAt);
     this.#healthLog.onTurn(this.state);
+    this.#files.onTurn(startedAt, (loss) => this.#fail(loss));
     const removal = this.#removal.onTurn();
     if (removal !== undefined) return this.#fail(removal);
     this.#leaderTask.onTurn();

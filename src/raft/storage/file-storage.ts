@@ -63,8 +63,9 @@ export function fileStorage(folder: string, options: FileStorageOptions = {}): S
   throwIfInvalid(folderPath("folder", folder));
   checkOptions(options, rules);
   const { segmentBytes = 16 * 1024 * 1024, inlineWrites = true, ...limits } = options;
-  const log = new LogStorage(new FileFolder(folder, { inlineWrites }), { ...limits, segmentBytes });
-  return Object.assign(log, {
+  const files = new FileFolder(folder, { inlineWrites });
+  return Object.assign(new LogStorage(files, { ...limits, segmentBytes }), {
+    checkFiles: () => files.checkFiles(),
     async keepAside(backup: Backup): Promise<string> {
       // A crash leaves such a file, which can be as large as the state.
       for (const name of await readdir(folder))

@@ -233,6 +233,10 @@ class DurableTables implements Tables, DurableState, TableMemory {
     await this.#store.reclaim?.(effort);
   }
 
+  async checkFiles(): Promise<string | undefined> {
+    return await this.#store.checkFiles?.();
+  }
+
   /** Makes an empty generation current, as the state at index 0. */
   async discard(): Promise<void> {
     await this.#flushing;

@@ -1,6 +1,6 @@
 /** Opens LevelDB databases (npm package `level`) after checking their files, and converts their errors. */
 
-import { open, readdir, realpath, statfs } from "node:fs/promises";
+import { open, readdir, realpath, stat, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
 import type { Iterator, IteratorOptions, Level } from "level";
@@ -13,7 +13,8 @@ import {
   RaftError,
   storageFailure,
 } from "../errors.ts";
-import { createFolder, lockFolder } from "../util/folders.ts";
+import { createFolder, isGone, LOCK_FILE, lockFolder } from "../util/folders.ts";
+import type { FileId } from "../util/folders.ts";
 import { verify } from "../storage/checks.ts";
 
 const MIB = 1024 * 1024;
@@ -36,6 +37,7 @@ type Database = Level<string, Uint8Array> & {
 /** An open database in a locked folder. */
 export interface Opened {
   readonly database: Database;
+  readonly files: OpenFiles;
   readonly unlock: () => void;
 }
 
@@ -60,12 +62,39 @@ export async function openLevel(
     await prepare();
     // LevelDB takes a lock of its own. Within one process it compares only the names.
     const settings = { ...(await sizesFor(path)), ...options };
+    const files = new OpenFiles(resolve(path), await stat(join(path, LOCK_FILE), { bigint: true }));
     const database = new level.Level(await realpath(path), settings) as Database;
     await database.open();
-    return { database, unlock };
+    return { database, files, unlock };
   } catch (error) {
     unlock?.();
     throw openFailure(error, path);
+  }
+}
+
+/** Watches the files that LevelDB keeps open. It does not tell which ones these are. */
+class OpenFiles {
+  readonly #path: string;
+  readonly #lock: FileId;
+
+  constructor(path: string, lock: FileId) {
+    this.#path = path;
+    this.#lock = lock;
+  }
+
+  /** Resolves with the path of the folder if it was deleted or replaced, or with that of a missing file. */
+  async findLost(): Promise<string | undefined> {
+    if (await isGone(join(this.#path, LOCK_FILE), this.#lock)) return this.#path;
+    // A listing can miss both logs if LevelDB replaces one by the next in the meantime.
+    const missing = (await this.#missing()) && (await this.#missing());
+    return missing && join(this.#path, missing);
+  }
+
+  async #missing(): Promise<string | undefined> {
+    const names = await readdir(this.#path);
+    if (!names.includes("CURRENT")) return "CURRENT";
+    if (!names.some((name) => name.startsWith("MANIFEST-"))) return "MANIFEST-*";
+    return names.some(isLog) ? undefined : "*.log";
   }
 }
 

@@ -164,6 +164,13 @@ export class LevelTableStore implements TableStore {
     });
   }
 
+  async checkFiles(): Promise<string | undefined> {
+    const opened = this.#opened;
+    const lost = await opened?.files.findLost();
+    // A database that was closed in the meantime may have been replaced on purpose.
+    return opened === this.#opened ? lost : undefined;
+  }
+
   async close(): Promise<void> {
     const opened = this.#opened;
     this.#opened = undefined;

@@ -22,6 +22,7 @@ export function loadWhenOpen(
     flush: (index) => durable.flush(index),
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),
+    checkFiles: async () => await durable.checkFiles?.(),
     discard: async () => await durable.discard?.(),
     readNote: () => durable.readNote?.(),
     saveNote: async (note) => await durable.saveNote?.(note),

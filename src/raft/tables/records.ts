@@ -48,6 +48,8 @@ export interface TableStore {
   clear(range: Omit<StoreKeys, "reverse">): Promise<void>;
   /** See `DurableState.reclaim`. */
   reclaim?(effort: ReclaimEffort): Promise<void>;
+  /** See `DurableState.checkFiles`. */
+  checkFiles?(): Promise<string | undefined>;
   /** Waits for calls in progress. Calls after the first have no effect. */
   close(): Promise<void>;
 }

@@ -6,6 +6,7 @@
 import { mkdir, open, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { closeSync, existsSync, openSync } from "node:fs";
+import type { BigIntStats } from "node:fs";
 import { constants } from "node:os";
 import { getSystemErrorName } from "node:util";
 import { codeOf } from "../errors.ts";
@@ -16,7 +17,7 @@ export const PRIVATE_FILE = 0o600;
 export const PRIVATE_FOLDER = 0o700;
 
 /** The file in the folder that is locked. It stays empty, and it is never removed. */
-const LOCK_FILE = "flock";
+export const LOCK_FILE = "flock";
 
 /** Operations of flock(2), the same on Linux, macOS and the BSDs. */
 const LOCK_EX = 2;
@@ -78,6 +79,19 @@ export function lockFolder(
     if (!isLocked) closeSync(descriptor);
   }
   return isLocked ? () => closeSync(descriptor) : undefined;
+}
+
+/** Identifies a file, whatever its name is. */
+export type FileId = Pick<BigIntStats, "dev" | "ino">;
+
+/** Whether `path` no longer leads to `file`. Other errors than a missing name prove nothing. Never rejects. */
+export async function isGone(path: string, file: FileId): Promise<boolean> {
+  try {
+    const { dev, ino } = await stat(path, { bigint: true });
+    return dev !== file.dev || ino !== file.ino;
+  } catch (error) {
+    return codeOf(error) === "ENOENT" || codeOf(error) === "ENOTDIR";
+  }
 }
 
 /** Whether there is a folder of that name. */

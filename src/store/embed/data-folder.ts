@@ -12,11 +12,12 @@
  * ```
  */
 
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../../raft/errors.ts";
-import { createFolder, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
+import { createFolder, isGone, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
+import type { FileId } from "../../raft/util/folders.ts";
 
 /**
  * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong
@@ -33,6 +34,22 @@ export const OLD_DATA = "before-recovery";
 /** Whether `folder` contains data, even if it is incomplete. */
 export function hasData(folder: string): boolean {
   return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
+}
+
+/** Identifies the data in `folder`. Returns `undefined` if there is none, or if it cannot be read. */
+export function guardOf(folder: string): FileId | undefined {
+  try {
+    return statSync(join(folder, GUARD), { bigint: true });
+  } catch {
+    return undefined;
+  }
+}
+
+/** Rejects with `RAFT_CORRUPT` if the data was deleted or replaced. A member would then start empty, or from an old copy. */
+export async function assertSameData(folder: string, guard: FileId): Promise<void> {
+  if (!(await isGone(join(folder, GUARD), guard))) return;
+  const text = `the data in ${folder} was deleted, moved or replaced while the service was running`;
+  throw new RaftError("RAFT_CORRUPT", text);
 }
 
 /**

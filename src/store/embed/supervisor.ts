@@ -7,7 +7,9 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { RaftNodeEvents } from "../../raft/node/events.ts";
 import { createFolder, lockFolder } from "../../raft/util/folders.ts";
+import type { FileId } from "../../raft/util/folders.ts";
 import { pause } from "../../raft/util/scope.ts";
+import { assertSameData, guardOf } from "./data-folder.ts";
 import { assertSameKind, markFounding, readNote, removeNote } from "./notes.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
@@ -61,6 +63,8 @@ export class Supervisor {
   readonly #ended: Promise<void>;
   /** The note that the last events have described. */
   #last: Note | undefined;
+  /** The file that identifies the data of the member, once it has run in this process or another one. */
+  #guard: FileId | undefined;
   #onStarted: (note: Note) => void = () => undefined;
 
   constructor(
@@ -129,8 +133,9 @@ export class Supervisor {
     const { signal } = this.#closing;
     if (folder === undefined) return () => undefined;
     assertSameKind(folder, this.#settings);
-    await createFolder(folder);
+    if (this.#guard === undefined) await createFolder(folder);
     for (let isLocked = false; !signal.aborted; isLocked = true) {
+      if (this.#guard !== undefined) await assertSameData(folder, this.#guard);
       const unlock = lockFolder(folder);
       if (unlock !== undefined) return unlock;
       // Right after a process has got the folder, the note can still be that of a killed one.
@@ -176,6 +181,7 @@ export class Supervisor {
     const next = note ?? (last && { ...last, role: "follower", leader: undefined });
     if (next === undefined) return;
     this.#last = next;
+    if (this.#folder !== undefined) this.#guard ??= guardOf(this.#folder);
     if (last === undefined) return this.#onStarted(next);
     const { role, term, leader, members } = next;
     const changes = [

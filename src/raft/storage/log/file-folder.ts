@@ -6,7 +6,8 @@ import type { FileHandle } from "node:fs/promises";
 import { join, resolve as absolute } from "node:path";
 import { RaftError, storageFailure } from "../../errors.ts";
 import { systemClock } from "../../interfaces/clock.ts";
-import { createFolder, lockFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
+import { createFolder, isGone, lockFolder, PRIVATE_FILE, syncFolder } from "../../util/folders.ts";
+import type { FileId } from "../../util/folders.ts";
 import type { DiskGauge, LogFile, LogFolder } from "./folder.ts";
 
 /**
@@ -27,6 +28,8 @@ export class FileFolder implements LogFolder {
   /** `undefined` if other threads do all writes. */
   readonly #pace: WritePace | undefined;
   #unlock: (() => void) | undefined;
+  /** The open files with their paths. The log closes a file before it renames or removes it. */
+  readonly #opened = new Map<FileId, string>();
 
   /** `inlineWrites`: see `FileStorageOptions`. */
   constructor(path: string, { inlineWrites }: { readonly inlineWrites: boolean }) {
@@ -43,6 +46,13 @@ export class FileFolder implements LogFolder {
       const text = `the log in ${this.#path} is already open, in this process or another one`;
       throw new RaftError("RAFT_LOCKED", text);
     }
+  }
+
+  /** Implements `Storage.checkFiles`. */
+  async checkFiles(): Promise<string | undefined> {
+    for (const [id, path] of Array.from(this.#opened))
+      if ((await isGone(path, id)) && this.#opened.has(id)) return path;
+    return undefined;
   }
 
   async list(): Promise<readonly string[]> {
@@ -65,14 +75,19 @@ export class FileFolder implements LogFolder {
   async openFile(name: string): Promise<LogFile> {
     const path = join(this.#path, name);
     const file = await open(path, constants.O_RDWR | SYNCED);
+    const stats = await file.stat({ bigint: true });
+    this.#opened.set(stats, path);
     return {
-      size: (await file.stat()).size,
+      size: Number(stats.size),
       write: (bytes, position) =>
         this.#write(file, bytes, position).catch((error: unknown) => {
           throw storageFailure(error, `cannot write to ${path}`);
         }),
       read: (position, length) => read(file, position, length),
-      close: () => file.close(),
+      close: () => {
+        this.#opened.delete(stats);
+        return file.close();
+      },
     };
   }
 
