@@ -1,7 +1,7 @@
 /** Opens LevelDB databases (npm package `level`) after checking their files, and converts their errors. */
 
-import { open, readdir, realpath, stat, statfs } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { open, readdir, readlink, realpath, stat, statfs } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
 import type { Iterator, IteratorOptions, Level } from "level";
 import {
@@ -15,6 +15,7 @@ import {
 } from "../errors.ts";
 import { createFolder, isGone, LOCK_FILE, lockFolder } from "../util/folders.ts";
 import type { FileId } from "../util/folders.ts";
+import { callLibc } from "../util/libc.ts";
 import { verify } from "../storage/checks.ts";
 
 const MIB = 1024 * 1024;
@@ -26,6 +27,11 @@ const MIB = 1024 * 1024;
 const FREE_DESCRIPTORS = 32;
 
 const READ_BYTES = 1024 * 1024;
+
+/** The open files of this process on Linux, and the arguments of fcntl(2) that close one in child processes. */
+const DESCRIPTORS = "/proc/self/fd";
+const F_SETFD = 2;
+const FD_CLOEXEC = 1;
 
 /** The types of `level` lack these methods, because they do not exist in browsers. */
 type Database = Level<string, Uint8Array> & {
@@ -65,6 +71,7 @@ export async function openLevel(
     const files = new OpenFiles(resolve(path), await stat(join(path, LOCK_FILE), { bigint: true }));
     const database = new level.Level(await realpath(path), settings) as Database;
     await database.open();
+    await files.hideFromChildren();
     return { database, files, unlock };
   } catch (error) {
     unlock?.();
@@ -76,6 +83,8 @@ export async function openLevel(
 class OpenFiles {
   readonly #path: string;
   readonly #lock: FileId;
+  /** The names of the logs at the last call of `hideFromChildren`. */
+  #logs = "";
 
   constructor(path: string, lock: FileId) {
     this.#path = path;
@@ -88,6 +97,27 @@ class OpenFiles {
     // A listing can miss both logs if LevelDB replaces one by the next in the meantime.
     const missing = (await this.#missing()) && (await this.#missing());
     return missing && join(this.#path, missing);
+  }
+
+  /**
+   * Keeps child processes from inheriting the files, which LevelDB opens without `O_CLOEXEC` (google/leveldb#623). It opens a new log from time
+   * to time, so call this repeatedly. Needs `/proc`, and does nothing without it. Never rejects.
+   */
+  async hideFromChildren(): Promise<void> {
+    if (process.platform !== "linux") return;
+    try {
+      const logs = (await readdir(this.#path)).filter(isLog).join();
+      if (logs === this.#logs) return;
+      this.#logs = logs;
+      const folder = await realpath(this.#path);
+      for (const name of await readdir(DESCRIPTORS)) {
+        const target = await readlink(join(DESCRIPTORS, name)).catch(() => "");
+        if (dirname(target) === folder)
+          callLibc("int fcntl(int, int, int)", Number(name), F_SETFD, FD_CLOEXEC);
+      }
+    } catch {
+      // The database works without this.
+    }
   }
 
   async #missing(): Promise<string | undefined> {

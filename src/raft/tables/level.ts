@@ -166,6 +166,7 @@ export class LevelTableStore implements TableStore {
 
   async checkFiles(): Promise<string | undefined> {
     const opened = this.#opened;
+    await opened?.files.hideFromChildren();
     const lost = await opened?.files.findLost();
     // A database that was closed in the meantime may have been replaced on purpose.
     return opened === this.#opened ? lost : undefined;

@@ -1,0 +1,31 @@
+/** Child processes must not inherit the files of a database. */
+
+import { execFileSync } from "node:child_process";
+import { readdirSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { LevelTableStore } from "../../src/raft/tables/level.ts";
+import { temporaryFolder } from "../cli/support.ts";
+
+test.runIf(process.platform === "linux")(
+  "a child process inherits no file of a database, also after the database has begun a new log",
+  async () => {
+    const folder = await temporaryFolder();
+    const inherited = (): readonly string[] =>
+      execFileSync("ls", ["-l", "/proc/self/fd"], { encoding: "utf8" })
+        .split("\n")
+        .filter((line) => line.includes(folder));
+    const logs = (): string[] => readdirSync(folder).filter((name) => name.endsWith(".log"));
+    const store = new LevelTableStore(folder);
+    await store.open({ isNew: false });
+    onTestFinished(() => store.close());
+    const [atFirst, firstLogs] = [inherited(), logs()];
+
+    await store.batch([["b", Uint8Array.of(1)]], { sync: true });
+    // This ends with a compaction.
+    await store.clear({ start: "a", end: "c" });
+    await store.checkFiles();
+
+    expect(logs()).not.toEqual(firstLogs);
+    expect([atFirst, inherited()]).toEqual([[], []]);
+  },
+);
