@@ -43,6 +43,10 @@ const careless = defineMachine("careless", {
   },
   queries: {
     slowQuery: block,
+    async slowAfterRange({ counts }) {
+      await counts.range();
+      block();
+    },
     fastQuery: () => blocks.length,
     deepQuery: ({ counts }) => atEndOfStack(() => counts.has("n")),
     async twoRanges({ counts }, limit: number) {
@@ -81,6 +85,7 @@ test("the member gets time of its own between slow commands and queries (embeddi
 
 test.each([
   ["fastCommand", "slowQuery"],
+  ["fastCommand", "slowAfterRange"],
   ["fastQuery", "slowCommand"],
 ] as const)("a %s does not wait for every %s (embedding rule 19)", async (fast, slow) => {
   const machine = await start();

@@ -232,7 +232,7 @@ export class QueryRunner {
         query.hasEnded ? [] : open.range(keys, take),
       );
       // The member must get a turn between the ranges of a query.
-      await new Promise<void>((resolve) => clock.defer(resolve));
+      await timeLimit.pause();
       return entries.map(([key, value]) => ({
         key: key.slice(prefix.length),
         value: fromStored(value),

@@ -46,8 +46,11 @@ export class TimeLimit {
   /** Processor time of the process at `#busySince`, and at the start of the last turn. It only decides the advice in messages. */
   #busyCpuMs = 0;
   #turnCpuMs = 0;
-  /** The functions that start a turn: at most one for commands and one for queries. The first has the turn. */
+  /** The functions that start a turn: at most one each for commands, for new queries and for `#paused`. The first has the turn. */
   readonly #line: (() => void)[] = [];
+  /** The functions that continue `async` queries, and whether a turn for them is due. */
+  readonly #paused: (() => void)[] = [];
+  #isResuming = false;
 
   constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
     this.#clock = clock;
@@ -71,6 +74,35 @@ export class TimeLimit {
     this.#line.shift();
     const [next] = this.#line;
     if (next !== undefined) this.defer(next);
+  }
+
+  /** Resolves when an `async` query may continue. The code after an `await` can be slow too, so it also needs a turn. */
+  pause(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#paused.push(resolve);
+      if (!this.#isResuming) this.#resumeSome();
+    });
+  }
+
+  #resumeSome(): void {
+    const clock = this.#clock;
+    let startedAt: number | undefined;
+    const resume = (): void => {
+      startedAt ??= clock.now();
+      if (clock.now() <= startedAt + TURN_MS) this.#paused.shift()?.();
+    };
+    const end = (): void => {
+      this.#restAfter(startedAt ?? clock.now());
+      this.endTurn();
+      this.#isResuming = this.#paused.length > 0;
+      if (this.#isResuming) this.defer(() => this.#resumeSome());
+    };
+    this.#isResuming = true;
+    this.waitForTurn(() => {
+      // The code of a query runs between two deferred callbacks.
+      for (let left = this.#paused.length; left > 0; left -= 1) clock.defer(resume);
+      clock.defer(end);
+    });
   }
 
   /** Whether no task may run now, so that the member can exchange messages with the others. */
