@@ -53,7 +53,9 @@ test.each<[string, (data: string) => void]>([
   damage(data);
 
   await logger.shows(LOSS);
-  await expect(db.put("key", 2, { timeoutMs: 100 })).rejects.toThrow();
+  await expect(db.put("key", 2, { timeoutMs: 100 })).rejects.toMatchObject({
+    code: "RAFT_TIMEOUT",
+  });
   expect(await ask(db, "/readyz")).toMatch(/^503 .* was deleted/);
   expect(await ask(db, "/healthz")).toBe("200 ok\n");
 });
@@ -92,7 +94,9 @@ test("a node that fails because of its deleted folder reports the deletion, and 
   const failed = once(node, "error");
 
   renameSync(folder, `${folder}.old`);
-  await expect(node.propose(Buffer.alloc(100_000))).rejects.toThrow();
+  await expect(node.propose(Buffer.alloc(100_000))).rejects.toMatchObject({
+    code: "RAFT_STORAGE_FAILED",
+  });
 
   expect(await failed).toMatchObject([{ message: expect.stringMatching(LOSS) }]);
   expect(events).toEqual(["error"]);
