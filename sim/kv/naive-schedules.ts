@@ -97,7 +97,9 @@ export class NaiveSchedules {
     );
     let { added } = schedule;
     if (occurrence !== undefined && !(isBusy && overlap === "skip")) {
-      jobs.operate({ type: "enqueue", queue, id: jobIdOf(name, occurrence), data }, moment);
+      const job = { type: "enqueue", queue, id: jobIdOf(name, occurrence), data } as const;
+      // The leader tries again later.
+      if (jobs.operate(job, moment).status === "full") return;
       added = [...added, { occurrence, time, settings }];
     }
     const isOverlap = occurrence !== undefined && added === schedule.added;

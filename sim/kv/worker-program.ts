@@ -50,6 +50,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
       return queue.enqueue(data, {
         key: data.key,
         group: rng.pick([undefined, "g", "h"]),
+        maxAttempts: rng.pick([undefined, 2]),
         timeoutMs: CALL_MS,
       });
     }),
@@ -59,8 +60,9 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
 
   const stopping = new AbortController();
   const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
+  const freezes = { count: 0 };
   const working = queue.work(
-    withoutFrames(counting(process, killing(process, handlerOf(process)))),
+    withoutFrames(counting(process, freezing(process, freezes, handlerOf(process)))),
     limits,
   );
   // It rejects if a new cluster has replaced the first one, and does not know queues yet.
@@ -68,6 +70,9 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
   void remind(process, stopping.signal);
   void edit(process, stopping.signal);
   await pause(clock, rng.between(500, 2 * LEASE_TTL_MS), ending);
+  // The worker gets a new lease, and the lost jobs again.
+  for (let round = 0; round < freezes.count; round += 1)
+    await pause(clock, 2 * LEASE_TTL_MS, ending);
   if (rng.chance(400_000)) {
     kill();
     return { index: undefined, answer: "dies" };
@@ -135,17 +140,16 @@ function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<J
   };
 }
 
-/** Makes some of the jobs that always fail kill their process, until the faults have ended. */
-function killing(
-  { clock, kill, ending }: Process,
+/** Lets jobs that always fail pause their process for longer than its lease, up to three times. So other jobs are lost with them. */
+function freezing(
+  { clock, freeze, ending }: Process,
+  freezes: { count: number },
   handler: JobHandler<JobData>,
 ): JobHandler<JobData> {
   return async (job, tx) => {
-    const { isPoison, isSaga, key } = job.data;
-    if (isPoison && !isSaga && key === undefined) {
-      await pause(clock, 100, job.signal);
-      if (!ending.aborted) kill();
-    }
+    if (!job.data.isPoison || job.data.isSaga || freezes.count === 3) return handler(job, tx);
+    freezes.count += 1;
+    clock.setTimer(20, () => ending.aborted || freeze(1.5 * LEASE_TTL_MS));
     return handler(job, tx);
   };
 }
