@@ -3,7 +3,7 @@
  * plain MessagePack, which any implementation can read.
  */
 
-// The main entry point would load native code, which bundlers cannot carry. That code only speeds up long texts.
+// The main entry point would load native code, which the bundle of a client cannot carry. Only `server/server.ts` loads it.
 import { Packr } from "msgpackr/pack";
 import { RaftError } from "../errors.ts";
 import { isObject } from "../util/check-options.ts";
@@ -21,7 +21,7 @@ const copyingPackr = new Packr({ ...OPTIONS, copyBuffers: true });
 const MARK = Buffer.from("\uFEFF");
 
 /**
- * The input of msgpackr if it contains U+FEFF. msgpackr reads long texts with a `TextDecoder`, which removes this character from their
+ * The input of msgpackr if it contains U+FEFF. msgpackr reads texts of more than 64 bytes with a `TextDecoder`, which removes this character from their
  * beginning. This class puts another one in front of such a text.
  */
 class MarkedInput extends Uint8Array<ArrayBufferLike> {
@@ -43,9 +43,9 @@ export function encode(value: unknown): Uint8Array {
 /** Decodes one value, whose type the caller must check. Throws `RAFT_BAD_FRAME` if `bytes` are not one MessagePack value. */
 export function decode(bytes: Uint8Array): unknown {
   const { buffer, byteOffset, length } = bytes;
-  const input = Buffer.isBuffer(bytes) ? bytes : Buffer.from(buffer, byteOffset, length);
   try {
-    if (!input.includes(MARK)) return packr.unpack(bytes) as unknown;
+    if (length <= 64 || !Buffer.from(buffer, byteOffset, length).includes(MARK))
+      return packr.unpack(bytes) as unknown;
     return copyingPackr.unpack(new MarkedInput(buffer, byteOffset, length)) as unknown;
   } catch (cause) {
     throw new RaftError("RAFT_BAD_FRAME", "the bytes are not a MessagePack value", { cause });
