@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { Cluster } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";
-import { change, join, membersNamed } from "./support/members.ts";
+import { change, join, membersNamed, namesIn } from "./support/members.ts";
 import { bytes, failureOf, Wire } from "./support/outcome.ts";
 
 /** A little more than 20 election timeouts. */
@@ -60,6 +60,19 @@ test("rule 113: a change that also removes a member is only cancelled on request
   await expect(change(cluster, { add: membersNamed("n5") })).rejects.toMatchObject({
     code: "RAFT_CHANGE_PENDING",
   });
+});
+
+test.each([
+  ["n9", "RAFT_INVALID_OPTION"],
+  ["n4", "RAFT_CHANGE_PENDING"],
+])("rule 113: a request to remove %s rejects with %s, and cancels nothing", async (name, code) => {
+  const { cluster } = await withStuckChange();
+  cluster.crash("n4");
+
+  await cluster.clock.advance(LONG_MS);
+
+  await expect(change(cluster, { remove: [name] })).rejects.toMatchObject({ code });
+  expect(namesIn(await cluster.leader())).toContain("n4");
 });
 
 test("rule 113: a new member keeps its place while it receives a snapshot slowly", async () => {

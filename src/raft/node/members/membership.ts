@@ -107,7 +107,8 @@ export class Membership {
       ),
     );
     await this.#waiters.admit(signal, this.#driver.notLeaderError);
-    if (this.#isAbandoned(found)) await this.#giveUp(signal);
+    if (this.#isAbandoned(found) && this.#isValidAfterCancel(add, remove, found))
+      await this.#giveUp(signal);
     const request = this.#requestFor(add, remove, found);
     await this.#assertMajority(request, found, signal);
     const { peers } = this.#driver.raft.status();
@@ -154,6 +155,21 @@ export class Membership {
       const silentTimeouts = (now - heardAt) / options.electionTimeoutMs;
       return Math.max(silentTimeouts, peer.health.idleChecks) >= ABANDONED_AFTER_TIMEOUTS;
     });
+  }
+
+  /** A request that would then be rejected must not cancel anything. */
+  #isValidAfterCancel(
+    add: readonly NewMember[],
+    remove: readonly string[],
+    found: readonly Found[],
+  ): boolean {
+    const { change: _, ...cancelled } = configurationOf(this.#state);
+    try {
+      this.#requestFor(add, remove, found, cancelled);
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   async #giveUp(signal: AbortSignal | undefined): Promise<void> {
@@ -269,8 +285,8 @@ export class Membership {
     add: readonly NewMember[],
     remove: readonly string[],
     found: readonly Found[],
+    configuration: Configuration = configurationOf(this.#state),
   ): MembershipChange {
-    const configuration = configurationOf(this.#state);
     const { change } = configuration;
     const members = membersOf(configuration);
     const names = members.map((member) => nameOf(member.id));
