@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { cpSync, existsSync, readdirSync, readlinkSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { assert, expect, onTestFinished, test } from "vitest";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { fileStorage, MemoryNetwork } from "../../src/raft/index.ts";
 import { isGone } from "../../src/raft/util/folders.ts";
@@ -100,6 +100,34 @@ test("a node that fails because of its deleted folder reports the deletion, and 
 
   expect(await failed).toMatchObject([{ message: expect.stringMatching(LOSS) }]);
   expect(events).toEqual(["error"]);
+});
+
+test("a removed node stops as usual if its folder is deleted at once", async () => {
+  const [root, network] = [await temporaryFolder(), new MemoryNetwork()];
+  const members = ["n1", "n2"].map((id) => ({ id, address: `${id}:1` }));
+  const nodes = await Promise.all(
+    members.map(({ id, address }) =>
+      RaftNode.start({
+        id,
+        members,
+        stateMachine: new Journal(),
+        storage: fileStorage(join(root, id), { segmentBytes: 64 * 1024 }),
+        transport: network.transport(address),
+      }),
+    ),
+  );
+  for (const node of nodes) onTestFinished(() => node.stop());
+  await Promise.all(nodes.map((node) => node.ready()));
+  const [leader, other] = nodes.toSorted((a, b) => Number(b.isLeader) - Number(a.isLeader));
+  assert(leader !== undefined && other !== undefined);
+  const stopped = new Promise((resolve) => other.on("stopped", resolve));
+  const failed = once(other, "error");
+
+  await leader.changeMembers({ remove: [other.id] });
+  rmSync(join(root, other.id), { recursive: true, maxRetries: 3 });
+
+  expect(await failed).toMatchObject([{ code: "RAFT_REMOVED" }]);
+  await stopped;
 });
 
 test("a file that cannot be examined for another reason does not count as deleted", async () => {

@@ -2,6 +2,7 @@
 
 import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
+import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
@@ -480,7 +481,7 @@ export class RaftNode<
     await transport.close().catch(report("transport"));
     await this.#driver.idle();
     // A deleted folder can cause another error before the next check.
-    const loss = this.#failure && (await this.#files.check());
+    const loss = this.#failure && !this.#isRemoved ? await this.#files.check() : undefined;
     if (loss !== undefined) {
       if (loss !== this.#failure) this.#noteFailure(loss);
       clock.defer(() => this.emit("error", loss));
@@ -496,13 +497,21 @@ export class RaftNode<
     });
   }
 
+  /** The data of a removed member may be deleted, even before this member knows that its removal is committed. */
+  get #isRemoved(): boolean {
+    const { removed } = configurationOf(this.state);
+    return (
+      this.#failure?.code === "RAFT_REMOVED" || removed?.includes(this.#settings.raft.id) === true
+    );
+  }
+
   #onTurn(startedAt: number): void {
     this.#waiters.onTurn();
     // The events of the stop are the last ones, even if the node stopped within this turn.
     if (this.#stopping !== undefined) return;
     this.#events.onTurn(startedAt);
     this.#healthLog.onTurn(this.state);
-    this.#files.onTurn(startedAt, (loss) => this.#fail(loss));
+    if (!this.#isRemoved) this.#files.onTurn(startedAt, (loss) => this.#fail(loss));
     const removal = this.#removal.onTurn();
     if (removal !== undefined) return this.#fail(removal);
     this.#leaderTask.onTurn();
