@@ -71,3 +71,18 @@ test("another process at the IP address of a peer is not taken for this peer", a
 
   await expect(n1.transport.identify(address, AbortSignal.timeout(1000))).rejects.toThrow(address);
 });
+
+test("a client is not passed on to another process with the name and the IP address of a peer", async () => {
+  const [n1, n2, twin] = [
+    await TestNode.start("n1"),
+    await TestNode.start("n2"),
+    await TestNode.start("n2", { store: "b" }),
+  ];
+  const address = `n2.invalid:${twin.port}`;
+  Object.defineProperty(n2, "identity", { value: { ...n2.identity, address } });
+  n2.join(n1);
+  await deliver(n2, n1);
+  n1.join({ name: "n2", address });
+
+  await expect(relayFrom(n1)).rejects.toThrow(address);
+});

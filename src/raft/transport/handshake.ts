@@ -161,16 +161,16 @@ export async function greetAsRelay(
   { clusterId, name }: Pick<TcpContext, "clusterId" | "name">,
   expected: string,
   { process, host, caller }: Omit<AcceptedClient, "type">,
-): Promise<void> {
+): Promise<Introduced> {
   socket.send(
     message("relay", MAGIC, WIRE_VERSION, clusterId, name, process, host, caller.name, caller.role),
   );
-  const { peer } = await welcomeAt(socket, socket.remote);
-  if (peer.name !== expected)
-    throw new RaftError(
-      "RAFT_WRONG_NODE",
-      `expected ${expected} at ${socket.remote}, got ${peer.name}`,
-    );
+  const answer = await welcomeAt(socket, socket.remote);
+  if (answer.peer.name === expected) return answer;
+  throw new RaftError(
+    "RAFT_WRONG_NODE",
+    `expected ${expected} at ${socket.remote}, got ${answer.peer.name}`,
+  );
 }
 
 /** Performs the handshake of a member that has dialled the member `expected`. */

@@ -222,8 +222,8 @@ export class TcpTransport implements Transport {
     try {
       return await dialAny(addresses, { ...context, controller }, async (socket, dialled) => {
         const answer = await greetAs("identify", socket, dialled, context.clusterId);
-        if (dialled === address || links.some(({ run }) => run === answer.run)) return answer;
-        throw new RaftError("RAFT_WRONG_NODE", `another process listens at ${dialled}`);
+        if (dialled !== address) throwUnlessLinked(answer, links, dialled);
+        return answer;
       });
     } finally {
       detach();
@@ -256,9 +256,12 @@ export class TcpTransport implements Transport {
     const links = this.#links().filter(({ peer }) => peer.name === name);
     const others = links.flatMap((link) => [link.peer.address, ...seenAddressOf(link)]);
     try {
-      const opened = await dialAny([address, ...others], { ...context, controller }, (socket) =>
-        greetAsRelay(socket, context, name, stated).then(() => socket),
-      );
+      const greet = async (socket: FrameSocket, dialled: string): Promise<FrameSocket> => {
+        const answer = await greetAsRelay(socket, context, name, stated);
+        if (dialled !== address) throwUnlessLinked(answer, links, dialled);
+        return socket;
+      };
+      const opened = await dialAny([address, ...others], { ...context, controller }, greet);
       const connection = new TcpConnection(opened, context.clock);
       context.clock.defer(() => connection.serve(handler, () => this.#relays.delete(controller)));
       return connection;
@@ -463,6 +466,12 @@ function seenAddressOf({ peer, remoteHost: host }: PeerLink): readonly string[] 
   const own = addressFrom(peer.address);
   if (own === undefined || isIP(own.host) !== 0 || isIP(host) === 0) return [];
   return [formatAddress({ host, port: own.port })];
+}
+
+/** Behind a NAT, the IP address of a peer can lead to a member of another cluster that has the same name. */
+function throwUnlessLinked(answer: Introduced, links: readonly PeerLink[], address: string): void {
+  if (!links.some(({ run }) => run === answer.run))
+    throw new RaftError("RAFT_WRONG_NODE", `another process listens at ${address}`);
 }
 
 function notRunning(): RaftError {
