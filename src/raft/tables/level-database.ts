@@ -1,6 +1,7 @@
 /** Opens LevelDB databases (npm package `level`) after checking their files, and converts their errors. */
 
-import { open, readdir, readlink, realpath, stat, statfs } from "node:fs/promises";
+import { readlinkSync } from "node:fs";
+import { open, readdir, realpath, stat, statfs } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import type { FileHandle } from "node:fs/promises";
 import type { Iterator, IteratorOptions, Level } from "level";
@@ -13,6 +14,7 @@ import {
   RaftError,
   storageFailure,
 } from "../errors.ts";
+import { systemClock } from "../interfaces/clock.ts";
 import { createFolder, isGone, LOCK_FILE, lockFolder } from "../util/folders.ts";
 import type { FileId } from "../util/folders.ts";
 import { callLibc } from "../util/libc.ts";
@@ -32,6 +34,7 @@ const READ_BYTES = 1024 * 1024;
 const DESCRIPTORS = "/proc/self/fd";
 const F_SETFD = 2;
 const FD_CLOEXEC = 1;
+const DESCRIPTORS_PER_TURN = 256;
 
 /** The types of `level` lack these methods, because they do not exist in browsers. */
 type Database = Level<string, Uint8Array> & {
@@ -110,9 +113,11 @@ class OpenFiles {
       if (logs === this.#logs) return;
       this.#logs = logs;
       const folder = await realpath(this.#path);
-      for (const name of await readdir(DESCRIPTORS)) {
-        const target = await readlink(join(DESCRIPTORS, name)).catch(() => "");
-        if (dirname(target) === folder)
+      for (const [at, name] of (await readdir(DESCRIPTORS)).entries()) {
+        // A turn for each socket of a busy service would delay the next check of the files by minutes.
+        if (at % DESCRIPTORS_PER_TURN === 0)
+          await new Promise<void>((done) => systemClock.defer(done));
+        if (dirname(pathOf(name)) === folder)
           callLibc("int fcntl(int, int, int)", Number(name), F_SETFD, FD_CLOEXEC);
       }
     } catch {
@@ -125,6 +130,15 @@ class OpenFiles {
     if (!names.includes("CURRENT")) return "CURRENT";
     if (!names.some((name) => name.startsWith("MANIFEST-"))) return "MANIFEST-*";
     return names.some(isLog) ? undefined : "*.log";
+  }
+}
+
+/** Returns "" if the descriptor was closed in the meantime. The call does not touch a disk. */
+function pathOf(descriptor: string): string {
+  try {
+    return readlinkSync(join(DESCRIPTORS, descriptor));
+  } catch {
+    return "";
   }
 }
 
