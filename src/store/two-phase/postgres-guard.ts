@@ -13,15 +13,21 @@ const TOKEN =
 /**
  * Calls `work` with a view of the connection. The view sends no statement that ends the transaction, and none after such an attempt or after
  * `work` has ended. Its `release` does nothing. Rejects after such an attempt, even if `work` has caught the error.
+ *
+ * `hasEscapes`: whether a backslash in a text is an escape character, because `standard_conforming_strings` is off.
  */
 export async function guarded<Connection extends { query(...args: unknown[]): unknown }, Value>(
   db: Connection,
   work: (db: Connection) => Promise<Value>,
+  hasEscapes: boolean,
 ): Promise<Value> {
+  let mayEscape = hasEscapes;
   let refusal: RaftError | undefined;
   let hasEnded = false;
   const query = (...args: unknown[]): unknown => {
-    refusal ??= hasEnded ? tooLate() : refusalOf(args[0]);
+    const sql = sqlIn(args[0]);
+    refusal ??= hasEnded ? tooLate() : refusalOf(sql, mayEscape);
+    mayEscape ||= /standard_conforming_strings/i.test(sql);
     if (refusal === undefined) return db.query(...args);
     const callback = args.at(-1);
     return typeof callback === "function"
@@ -45,12 +51,15 @@ function tooLate(): RaftError {
 }
 
 /** `query` is SQL, or an object with SQL in `text`. */
-function refusalOf(query: unknown): RaftError | undefined {
+function sqlIn(query: unknown): string {
   const sql = isObject(query) ? query["text"] : query;
-  if (typeof sql !== "string") return undefined;
-  // The setting standard_conforming_strings decides what a backslash means, so both meanings count.
-  const [, verb] =
-    ENDS_TRANSACTION.exec(codeIn(sql, false)) ?? ENDS_TRANSACTION.exec(codeIn(sql, true)) ?? [];
+  return typeof sql === "string" ? sql : "";
+}
+
+/** If `mayEscape` is true, both meanings of a backslash count. */
+function refusalOf(sql: string, mayEscape: boolean): RaftError | undefined {
+  const verbIn = (hasEscapes: boolean) => ENDS_TRANSACTION.exec(codeIn(sql, hasEscapes))?.[1];
+  const verb = verbIn(false) ?? (mayEscape ? verbIn(true) : undefined);
   if (verb === undefined) return undefined;
   return new RaftError(
     "RAFT_NOT_PREPARED",

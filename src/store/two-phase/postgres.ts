@@ -73,9 +73,10 @@ export function postgresSource<Connection extends PostgresConnection>(
       const deadline = systemClock.now() + timeoutMs;
       return withConnection(pool, prepares, signal, async (db) => {
         const begin = beginWithin(deadline - systemClock.now());
-        const roles = rolesIn(await db.query(`${begin}; ${SHOW_ROLES}`));
-        const result = await guarded(db, work);
-        await restoreRoles(db, roles);
+        const shown = await db.query(`${begin}; ${SHOW_ROLES}; SHOW standard_conforming_strings`);
+        const hasEscapes = settingIn(shown, "standard_conforming_strings") !== "on";
+        const result = await guarded(db, work, hasEscapes);
+        await restoreRoles(db, rolesIn(shown));
         await prepareAs(db, `quorate:${id}:${randomBytes(8).toString("hex")}`);
         return result;
       });
@@ -113,11 +114,15 @@ function beginWithin(leftMs: number): string {
   return ["BEGIN", ...limits.map((name) => `SET LOCAL ${name}_timeout = ${ms}`)].join("; ");
 }
 
-/** Returns the statements that set the roles which `SHOW_ROLES` has returned. `pg` returns one result for each statement. */
-function rolesIn(results: unknown): string {
+/** Returns the value that `SHOW` has returned for a setting. `pg` returns one result for each statement. */
+function settingIn(results: unknown, name: string): string {
   const rows = [results].flat().flatMap((result) => fieldOf(result, "rows"));
-  const valueOf = (name: string): string =>
-    literal(String(rows.map((row) => fieldOf(row, name)).find(Boolean)));
+  return String(rows.map((row) => fieldOf(row, name)).find(Boolean));
+}
+
+/** Returns the statements that set the roles which `SHOW_ROLES` has returned. */
+function rolesIn(results: unknown): string {
+  const valueOf = (name: string): string => literal(settingIn(results, name));
   return `SET SESSION AUTHORIZATION ${valueOf("session_authorization")}; SET ROLE ${valueOf("role")}`;
 }
 

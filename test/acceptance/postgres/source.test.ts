@@ -105,6 +105,7 @@ test("two-phase rule 13: the work can use savepoints, and the word commit in tex
     "savepoint s; update counter set n = 7; rollback to s; rollback work to s",
     `select '; commit', 1 as "; end", case when true then 1 end -- ; abort`,
     "do $$ begin update counter set n = n + 1; end $$ /* ; commit */",
+    String.raw`select 'C:\', 'a text of a user; end of the text'`,
   ];
   const work = async (db: PoolClient) => {
     expect(db).toBeInstanceOf(Client);
@@ -116,6 +117,23 @@ test("two-phase rule 13: the work can use savepoints, and the word commit in tex
 
   expect(await count()).toBe(1);
 });
+
+test.each(["pool", "work"])(
+  "two-phase rule 13: a backslash hides no commit if the %s has turned off standard_conforming_strings",
+  async (place) => {
+    const { pool, source, count } = await database({ max: 1 });
+    const setting = "set standard_conforming_strings = off";
+    if (place === "pool") await pool.query(setting);
+    const work = async (db: PoolClient) => {
+      if (place === "work") await db.query(setting);
+      await db.query(String.raw`update counter set n = 1; select '\''; commit`);
+    };
+
+    await expect(source.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
+
+    expect(await count()).toBe(0);
+  },
+);
 
 test("two-phase rule 13: the work cannot release its connection, or use it after its end", async () => {
   const { pool, source, count } = await database();
