@@ -48,6 +48,10 @@ const careless = defineMachine("careless", {
       block();
     },
     fastQuery: () => blocks.length,
+    async manyRanges({ counts }) {
+      for (let left = 20; left > 0; left -= 1) await counts.range();
+      return blocks.length;
+    },
     deepQuery: ({ counts }) => atEndOfStack(() => counts.has("n")),
     async twoRanges({ counts }, limit: number) {
       const [first, second] = [counts.range(), counts.range({ limit })];
@@ -97,6 +101,17 @@ test.each([
 
   expect(blocksBefore).toBeLessThanOrEqual(2);
   await done(slowCalls);
+});
+
+test("a fast query does not wait for a slow command after each range (embedding rule 19)", async () => {
+  const { slowCommand, manyRanges } = await start();
+  const slowCalls = Promise.all(Array.from({ length: 10 }, () => slowCommand()));
+  await world.cluster.clock.until(() => blocks.length > 0);
+
+  const blocksBefore = await done(manyRanges());
+
+  await done(slowCalls);
+  expect(blocksBefore).toBeLessThanOrEqual(3);
 });
 
 test("queries that wait for their turn are dropped when their client has gone", async () => {

@@ -51,6 +51,8 @@ export class TimeLimit {
   /** The functions that continue `async` queries, and whether a turn for them is due. */
   readonly #paused: (() => void)[] = [];
   #isResuming = false;
+  /** Time in milliseconds that these queries have taken since the start of their last turn. */
+  #resumedMs = 0;
 
   constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
     this.#clock = clock;
@@ -86,23 +88,30 @@ export class TimeLimit {
 
   #resumeSome(): void {
     const clock = this.#clock;
+    // They first use the rest of their last turn. Otherwise, a fast query would wait for a slow task after each range.
+    const needsTurn = this.#resumedMs > TURN_MS;
+    if (needsTurn) this.#resumedMs = 0;
     let startedAt: number | undefined;
     const resume = (): void => {
       startedAt ??= clock.now();
       if (clock.now() <= startedAt + TURN_MS) this.#paused.shift()?.();
     };
     const end = (): void => {
-      this.#restAfter(startedAt ?? clock.now());
-      this.endTurn();
+      startedAt ??= clock.now();
+      this.#resumedMs += clock.now() - startedAt;
+      this.#restAfter(startedAt);
+      if (needsTurn) this.endTurn();
       this.#isResuming = this.#paused.length > 0;
       if (this.#isResuming) this.defer(() => this.#resumeSome());
     };
-    this.#isResuming = true;
-    this.waitForTurn(() => {
+    const start = (): void => {
       // The code of a query runs between two deferred callbacks.
       for (let left = this.#paused.length; left > 0; left -= 1) clock.defer(resume);
       clock.defer(end);
-    });
+    };
+    this.#isResuming = true;
+    if (needsTurn) this.waitForTurn(start);
+    else start();
   }
 
   /** Whether no task may run now, so that the member can exchange messages with the others. */
