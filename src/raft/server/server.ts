@@ -10,7 +10,7 @@
  * Requests that wait for a change do not count as unanswered, and have a limit of their own.
  */
 
-import "msgpackr"; // This loads its native decoder of texts, with which a member answers reads 15 % faster.
+import "msgpackr"; // oxlint-disable-line import/no-unassigned-import -- This loads its native decoder of texts, with which a member answers reads 15 % faster.
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
