@@ -19,6 +19,8 @@ const NOTICED_MS = 1000;
 class Deliveries {
   /** The names of the claims that it has sent. */
   readonly sent = new Set<string>();
+  /** For each worker, the highest claim that it has said to have. An odd query can name one that was never sent. */
+  readonly confirmed = new Map<string, number>();
   /** The moments at which it has led and had no command to propose. */
   readonly idle: { readonly term: number; readonly time: number; readonly applied: LogIndex }[] =
     [];
@@ -33,6 +35,11 @@ export function withDeliveries(store: KvStore): ApplicationMember {
   stateMachine.query = (given, index, agreedTime) => {
     const result = query(given, index, agreedTime);
     const [asked, answer] = [given as MachineQuery, result as MachineAnswer];
+    if (asked.type === "worker") {
+      const worker = `${asked.lease}/${asked.request}`;
+      const highest = Math.max(asked.after, deliveries.confirmed.get(worker) ?? 0);
+      deliveries.confirmed.set(worker, highest);
+    }
     if (asked.type === "worker" && answer.type === "worker")
       for (const { claim } of answer.jobs ?? [])
         deliveries.sent.add(`${asked.lease}/${asked.request}/${claim}`);
@@ -111,6 +118,11 @@ export class ClaimChecks {
         ? "is taken back, although it was sent to its worker"
         : undefined;
     }
+    const [lease, request, number] = name.split("/");
+    if (
+      members.some(({ confirmed }) => Number(number) <= (confirmed.get(`${lease}/${request}`) ?? 0))
+    )
+      return undefined;
     const times = members
       .flatMap(({ idle }) => idle)
       .filter(
