@@ -14,7 +14,6 @@ import type { KvStore } from "../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import type { NodeOptions } from "../../src/raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../src/raft/storage/memory.ts";
-import { isPromise } from "../../src/raft/util/promises.ts";
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
@@ -147,17 +146,15 @@ const REFUSAL = {
   ) as string,
 };
 
-test("the format version rises one step at a time, and other steps are invalid commands", () => {
+test("the format version rises one step at a time, and other steps are invalid commands", async () => {
   const machine = new KvMachine(memoryTables(), { formatVersion: 3 });
-  const raise = (version: number): unknown => {
-    const results = machine.apply([entry(1, { type: "format", version })]);
-    return isPromise(results) ? undefined : results[0];
-  };
+  const raise = async (version: number): Promise<unknown> =>
+    (await machine.apply([entry(1, { type: "format", version })]))[0];
   const invalid = { status: "invalid-command", previous: undefined };
-  expect(raise(3)).toEqual(invalid);
-  expect(raise(1)).toEqual(invalid);
-  expect(raise(2)).toEqual({ status: "ok", previous: undefined });
-  expect(raise(2)).toEqual(invalid);
+  expect(await raise(3)).toEqual(invalid);
+  expect(await raise(1)).toEqual(invalid);
+  expect(await raise(2)).toEqual({ status: "ok", previous: undefined });
+  expect(await raise(2)).toEqual(invalid);
   expect(machine.commandDue({ time: 0, formatVersion: 3 })).toEqual({ type: "format", version: 3 });
   expect(machine.commandDue({ time: 0, formatVersion: 2 })).toBeUndefined();
   expect(machine.commandDue({ time: 0, formatVersion: undefined })).toBeUndefined();
