@@ -317,3 +317,20 @@ test("a member that returns to an old build after the format version was raised 
   await cluster.settle(cluster.node("n2").ready());
   expect(cluster.versions).toEqual([2, 2, 2]);
 });
+
+test("a failed attempt costs two log entries in format version 1, where its stack is an unknown command", async () => {
+  const cluster = await Builds.start(1);
+  const queue = cluster.client.queue("q");
+  const stop = new AbortController();
+  const working = queue.work(() => Promise.reject(new Error("no")), { signal: stop.signal });
+  await cluster.clock.advance(1000);
+  await cluster.settle(queue.enqueue(null, { maxAttempts: 1 }));
+  const before = cluster.leader?.status().lastIndex ?? 0;
+
+  await cluster.clock.advance(3000);
+
+  expect((cluster.leader?.status().lastIndex ?? Infinity) - before).toBeLessThanOrEqual(2);
+  expect(await cluster.settle(queue.status())).toMatchObject({ dead: 1 });
+  stop.abort();
+  await cluster.settle(working);
+});

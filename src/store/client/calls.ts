@@ -159,7 +159,9 @@ function propose<Result>(
     if (status !== "invalid-command")
       return deliver(command, { index, result: detached(value as Result) });
     deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
-    if (clock.now() >= deadline) return Promise.reject(refusalError(status));
+    // A second `report-stacks` would come after the ends of its jobs.
+    if (clock.now() >= deadline || command.type === "report-stacks")
+      return Promise.reject(refusalError(status));
     return pause(clock, REPEAT_AFTER_MS, options?.signal).then(send);
   };
   const send = (): Promise<Applied<Result>> =>
