@@ -62,7 +62,7 @@ function isolate(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
     ? model.claimed(hold, hold.claim) !== undefined
     : canStart && model.countJobs(worker.lease) > 0;
   const waits = hold !== undefined && time < hold.until && isBusy;
-  if (!waits && canStart && mayStart(model, queue, time)) {
+  if (!waits && canStart && mayStart(model, queue, time, hold !== undefined)) {
     if (hold !== undefined) start(model, queue, job, worker, time);
     const { lease, request, claims } = worker;
     queue.hold = { lease, request, until, ...(hold && { claim: claims }) };
@@ -77,7 +77,7 @@ function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
   return model.jobs.filter((job) => job.queue === name && job.state === "running").length;
 }
 
-function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
+function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {
   const { maxRunning, rateLimit } = queue.settings;
   const running = countRunning(model, queue);
   const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
@@ -86,5 +86,5 @@ function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   if (isStopped || running >= maxRunning) return false;
   if (isAtLimit(queue.counted, rateLimit, time)) return false;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > 60_000) queue.rampSince = time;
-  return running < 8 * 2 ** Math.floor((time - queue.rampSince) / 1_000);
+  return isSaved || running < 8 * 2 ** Math.floor((time - queue.rampSince) / 1_000);
 }

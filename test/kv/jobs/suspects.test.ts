@@ -163,3 +163,14 @@ test("store rule 126: a suspect that gets other data is a new job", async () => 
   const fresh = { attempt: 1, maxAttempts: 5 };
   expect(await store.claimed(await store.worker())).toMatchObject([fresh, fresh]);
 });
+
+test("store rule 126: a suspect starts after a minute, although its queue runs many jobs and none of them has finished", async () => {
+  const store = await withSuspects();
+  const worker = await store.worker({ concurrency: 20 });
+  for (let job = 0; job < 8; job += 1) await store.enqueue(`endless-${job}`);
+
+  await store.pass(1_001);
+  await store.pass(60_000);
+
+  expect(await store.running(worker)).toContain("a");
+});

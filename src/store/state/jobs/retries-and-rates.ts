@@ -39,13 +39,15 @@ type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning"
 /**
  * Returns the first time at which a queue with jobs and free workers may start another job. It is not after `time` if the queue may do so
  * now, and `Infinity` if this depends on more than time. If nothing has finished for a while, the queue begins with few jobs again.
+ * That does not delay a start that was `saved` for this job, because the wait for it can be longer than this while.
  */
-export function nextStart(queue: PacedQueue, time: number): number {
+export function nextStart(queue: PacedQueue, time: number, saved?: "own"): number {
   const { isPaused, running, maxRunning } = queue;
   if (isPaused || running >= maxRunning) return Infinity;
   const pacedAt = nextPacedStart(queue);
   if (pacedAt > time) return pacedAt;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > MAX_IDLE_MS) queue.rampSince = time;
+  if (saved === "own") return time;
   let allowedAt = queue.rampSince;
   for (let limit = FIRST_LIMIT; limit <= running; limit *= 2) allowedAt += DOUBLE_AFTER_MS;
   return allowedAt;

@@ -80,7 +80,11 @@ export class Suspects {
       if (!this.#workers.mayStart(queue, time)) return false;
       yield this.#begin(name, worker, this.#endOfWait(name, jobKey, time));
     } else if (this.#waits(queue, hold, time)) return false;
-    else if (jobKey !== undefined && this.#canStart(hold) && this.#workers.mayStart(queue, time)) {
+    else if (
+      jobKey !== undefined &&
+      this.#canStart(hold) &&
+      this.#workers.mayStart(queue, time, "own")
+    ) {
       const { backlog, records } = this.#context;
       backlog.remove(queue, jobKey, records.jobs.linked(jobKey));
       const claim = this.#workers.start(queue, jobKey, hold.worker, time);

@@ -161,9 +161,9 @@ export class Workers {
   }
 
   /** Returns whether the limits of a queue allow a start. If they allow it later, the queue is looked at again then. */
-  mayStart(queue: Queue, time: number): boolean {
+  mayStart(queue: Queue, time: number, saved?: "own"): boolean {
     if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return false;
-    const startAt = nextStart(queue, time);
+    const startAt = nextStart(queue, time, saved);
     if (startAt > time) this.#wake(queue, startAt);
     return startAt <= time;
   }
