@@ -20,7 +20,9 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
     const [worker] = model.freeWorkers(queue.name);
     if (job === undefined || worker === undefined) return;
     const { rateLimit, maxRunning } = queue.settings;
-    const isScarce = rateLimit !== undefined || countRunning(model, queue) + 1 >= maxRunning;
+    const others = rateLimit && { ...rateLimit, max: rateLimit.max - 1 };
+    const isScarce =
+      isAtLimit(queue.counted, others, time) || countRunning(model, queue) + 1 >= maxRunning;
     if (isScarce && queue.hold !== undefined && queue.hold.claim === undefined) return;
     if (!mayStart(model, queue, time)) return;
     const turn = model.nextOrder();

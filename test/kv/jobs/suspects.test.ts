@@ -174,3 +174,18 @@ test("store rule 126: a suspect starts after a minute, although its queue runs m
 
   expect(await store.running(worker)).toContain("a");
 });
+
+test("store rule 126: while a suspect waits, other processes use all starts of a rate limit except one", async () => {
+  const store = await withSuspects();
+  await store.configure({ rateLimit: { max: 3, perMs: 10_000 } });
+  const [worker, sibling] = await startProcess(store);
+  await store.enqueue("old", { queue: "r" });
+  await store.pass(1_000);
+
+  const other = await store.worker();
+  for (const id of ["x", "y", "z"]) await store.enqueue(id);
+
+  expect(await store.running(other)).toEqual(["x", "y"]);
+  await store.done(sibling, 1);
+  expect(await store.running(worker)).toEqual(["a"]);
+});

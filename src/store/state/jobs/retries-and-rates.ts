@@ -34,6 +34,9 @@ export interface Pace {
   failures: number;
 }
 
+/** A queue saves one start while a suspect waits for its process. "own": the suspect is about to use it. "other": another job must leave it. */
+export type SavedStart = "own" | "other" | undefined;
+
 type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning" | "rateLimit">;
 
 /**
@@ -41,10 +44,11 @@ type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning"
  * now, and `Infinity` if this depends on more than time. If nothing has finished for a while, the queue begins with few jobs again.
  * That does not delay a start that was `saved` for this job, because the wait for it can be longer than this while.
  */
-export function nextStart(queue: PacedQueue, time: number, saved?: "own"): number {
+export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): number {
   const { isPaused, running, maxRunning } = queue;
-  if (isPaused || running >= maxRunning) return Infinity;
-  const pacedAt = nextPacedStart(queue);
+  const left = saved === "other" ? 1 : 0;
+  if (isPaused || running + left >= maxRunning) return Infinity;
+  const pacedAt = nextPacedStart(queue, left);
   if (pacedAt > time) return pacedAt;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > MAX_IDLE_MS) queue.rampSince = time;
   if (saved === "own") return time;
@@ -99,10 +103,11 @@ export function retryDelay(
   return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }
 
-/** Returns the time from which on fewer starts count than the rate limit allows. */
-function nextPacedStart({ rateLimit, starts }: PacedQueue): number {
+/** Returns the time from which on fewer starts count than the rate limit allows, with `left` further ones. */
+function nextPacedStart({ rateLimit, starts }: PacedQueue, left: number): number {
   if (rateLimit === undefined) return 0;
-  let total = 0;
+  if (left >= rateLimit.max) return Infinity;
+  let total = left;
   const blocking = starts.findLast(([, count]) => (total += count) >= rateLimit.max);
   return blocking === undefined ? 0 : endOfCount(blocking[0], rateLimit.perMs);
 }

@@ -10,6 +10,7 @@ import type { Leases } from "../leases.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { nextStart, onStart } from "./retries-and-rates.ts";
+import type { SavedStart } from "./retries-and-rates.ts";
 import { hasJobs } from "./ready.ts";
 import { capacityOf, keyOfWorker } from "./records.ts";
 import type { JobRecords, Queue, Worker } from "./records.ts";
@@ -153,7 +154,8 @@ export class Workers {
   /** Starts a job if there is one, a worker is free, and no limit of the queue is reached. Returns whether it has. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
-    if (isSavedForSuspect(queue) || !this.mayStart(queue, time)) return false;
+    const isSaved = queue.hold !== undefined && queue.hold.claim === undefined;
+    if (!this.mayStart(queue, time, isSaved ? "other" : undefined)) return false;
     const jobKey = this.#context.backlog.take(queue);
     const workerKey = queue.free.shift();
     if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
@@ -161,7 +163,7 @@ export class Workers {
   }
 
   /** Returns whether the limits of a queue allow a start. If they allow it later, the queue is looked at again then. */
-  mayStart(queue: Queue, time: number, saved?: "own"): boolean {
+  mayStart(queue: Queue, time: number, saved?: SavedStart): boolean {
     if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return false;
     const startAt = nextStart(queue, time, saved);
     if (startAt > time) this.#wake(queue, startAt);
@@ -216,10 +218,4 @@ export function isAvailable({ jobs, concurrency, isAway }: Readonly<Worker>): bo
 
 function hasPlace(worker: Worker): boolean {
   return worker.heldBy === undefined && isAvailable(worker);
-}
-
-/** Returns whether the next job could use up the start for which a suspect waits. */
-function isSavedForSuspect({ hold, rateLimit, running, maxRunning }: Queue): boolean {
-  const isWaiting = hold !== undefined && hold.claim === undefined;
-  return isWaiting && (rateLimit !== undefined || running + 1 >= maxRunning);
 }
