@@ -1,6 +1,6 @@
 /**
  * S56: the loss of a process that runs several jobs makes none of them a dead letter, and undoes no saga. A job that was lost with others twice
- * has its process to itself for a minute. The checks look at the claims after each entry, and count the losses themselves.
+ * has its process to itself for a minute, unless it postpones itself. The checks look at the claims after each entry, and count the losses themselves.
  */
 
 import type { LogIndex } from "../../src/raft/core/types.ts";
@@ -46,7 +46,9 @@ export class BlameChecks {
     }
     const crowded = this.#claims.find(
       (claim) =>
-        time < (this.#timesOf(claim)[1] ?? -Infinity) + ALONE_MS && hasCompany(claim, this.#claims),
+        claim.job.isCleared !== true &&
+        time < (this.#timesOf(claim)[1] ?? -Infinity) + ALONE_MS &&
+        hasCompany(claim, this.#claims),
     );
     return (
       crowded &&

@@ -15,11 +15,12 @@ interface Placed {
   readonly turn: number;
   readonly order: number;
   readonly sharedLosses: number;
+  readonly isCleared?: boolean;
 }
 
 /** Returns whether a job must run alone. Such a job is in no lane. */
-export function isSuspect({ sharedLosses }: Placed): boolean {
-  return sharedLosses >= 2;
+export function isSuspect({ sharedLosses, isCleared }: Placed): boolean {
+  return sharedLosses >= 2 && isCleared !== true;
 }
 
 /** Returns the ready jobs with the queue, the priority and the group of a job. */

@@ -189,3 +189,16 @@ test("store rule 126: while a suspect waits, other processes use all starts of a
   await store.done(sibling, 1);
   expect(await store.running(worker)).toEqual(["a"]);
 });
+
+test("store rule 126: a suspect that postpones itself runs with others again, until its next loss with others", async () => {
+  const store = await withSuspects();
+  const worker = await store.worker();
+  await store.pass(1_000);
+
+  for (const claim of [1, 2]) await store.finish(worker, { claim, type: "postponed", delayMs: 9 });
+  await store.pass(10);
+  expect(await store.running(worker)).toEqual(["a", "b"]);
+
+  await kill(store, worker);
+  expect(await store.running(await store.worker())).toHaveLength(1);
+});

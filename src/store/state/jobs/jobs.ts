@@ -576,6 +576,7 @@ export class Jobs {
   #postpone({ queue, jobKey }: ReleasedJob, until: number): void {
     const job = this.records.jobs.linked(jobKey);
     job.attempt -= 1;
+    if (job.sharedLosses !== undefined) job.isCleared = true;
     this.#backlog.delay(queue, jobKey, job, until);
   }
 

@@ -123,6 +123,8 @@ export interface Job extends JobContent, Links {
   attempt: number;
   /** Number of these attempts that do not count, because their process was lost while it ran other jobs, too. */
   sharedLosses?: number | undefined;
+  /** Whether it has postponed itself since the last of these losses. It is no suspect then, because it could hold a process any number of times. */
+  isCleared?: boolean | undefined;
   /** Key of the worker that runs the job. */
   worker: string | undefined;
   progress: string | undefined;
@@ -178,8 +180,8 @@ export interface Worker {
 /** Number of shared losses from which on a job runs alone. Most processes are lost without the fault of a job, so the first loss is not enough. */
 export const SUSPECT_FROM = 2;
 
-export function isSuspect({ sharedLosses = 0 }: Pick<Job, "sharedLosses">): boolean {
-  return sharedLosses >= SUSPECT_FROM;
+export function isSuspect({ sharedLosses = 0, isCleared }: Readonly<Job>): boolean {
+  return sharedLosses >= SUSPECT_FROM && isCleared !== true;
 }
 
 export function keyOfJob(queue: string, id: string): string {

@@ -32,6 +32,7 @@ interface Context {
 /** Notes that a job was lost together with others. Returns false if its attempt counts nevertheless. */
 export function excuse(job: Job, maxAttempts: number): boolean {
   const { sharedLosses = 0 } = job;
+  job.isCleared &&= false;
   // Users choose a single attempt if a lost run is better than a second one.
   if (maxAttempts === 1 || sharedLosses === MAX_SHARED_LOSSES) return false;
   job.sharedLosses = sharedLosses + 1;
