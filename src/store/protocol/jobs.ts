@@ -523,7 +523,7 @@ export interface JobStatus {
   readonly addedAt?: number | undefined;
   /** The start of the last attempt of a job that has finished. */
   readonly startedAt?: number | undefined;
-  /** 0 if the times are dates. Otherwise they are cluster times, as in version 0.2.0, and this is the date of the cluster time 0 if a worker has known it. */
+  /** The date of the time 0, in milliseconds since 1970. It is 0 if the times are dates. Without it, they are cluster times, as in format version 1. */
   readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;

@@ -109,13 +109,13 @@ export class JobLookups {
     const { id, data, state, time, at, key, group, priority, attempt, worker, report, error } = job;
     const isWaiting = state === "ready" || state === "blocked";
     const lease = worker === undefined ? undefined : this.#leases.get(Number.parseInt(worker, 10));
-    const { host, process } = lease ?? {};
-    const times = { time, at, addedAt: job.addedAt, failures: job.failures };
+    const { host, process, epoch } = lease ?? {};
+    const times = { time, at, addedAt: job.addedAt, epoch, failures: job.failures };
     const rest = { key, group, priority, attempt, report, error, host, process };
     return this.#dated({ id, state: isWaiting ? "waiting" : state, data, ...times, ...rest });
   }
 
-  /** Converts the cluster times of a job to dates, unless the clocks have never agreed. */
+  /** Converts the cluster times of a job to dates, from format version 2 on, unless the clocks have never agreed. */
   #dated(job: JobStatus): JobStatus {
     const { wallTime } = this.#state;
     const time = wallTime.dateOf(job.time);
@@ -140,8 +140,8 @@ function statusOfLetter(letter: Omit<DeadLetter, "isSuperseded">): JobStatus {
     report,
     error,
     failures: letter.failures,
-    time: diedAt,
-    epoch: 0,
+    time: 0,
+    epoch: diedAt,
   };
 }
 

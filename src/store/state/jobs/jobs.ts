@@ -96,6 +96,7 @@ export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
+  /** It knows no dates in format version 1, where members must answer like those of version 0.2.0. */
   readonly wallTime: Context["wallTime"];
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
@@ -133,7 +134,7 @@ export class Jobs {
     this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
     this.#format = format;
-    this.wallTime = wallTime;
+    this.wallTime = { dateOf: (time) => (format.version > 1 ? wallTime.dateOf(time) : undefined) };
     this.#listener = listener;
   }
 
@@ -605,8 +606,7 @@ export class Jobs {
 
   /** Uses the clock of the worker in format version 1, and if the clocks of the members have never agreed. */
   #dateOf({ time }: Moment, holder: LeaseHolder | undefined): number {
-    const date = this.#format.version > 1 ? this.wallTime.dateOf(time) : undefined;
-    return date ?? (holder?.epoch ?? 0) + time;
+    return this.wallTime.dateOf(time) ?? (holder?.epoch ?? 0) + time;
   }
 
   /** Makes a job a dead letter. If it has progress that was not undone yet, the job first runs again to undo it, unless `isFinal` is set. */
