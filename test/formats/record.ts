@@ -72,7 +72,8 @@ async function runMember(
   target: string,
 ): Promise<Pick<Recording, "ids" | "calls"> & { commands: Commands }> {
   const folder = join(target, "member");
-  const clock = clockAt(RECORDED_AT);
+  const [steady, jump] = [clockAt(RECORDED_AT), { ms: 0 }];
+  const clock = { ...steady, wallTime: () => steady.wallTime() + jump.ms };
   const store = storeIn(folder, { clock, machines: [seats] });
   const applied: AppliedCommand[] = [];
   const apply = store.stateMachine.apply.bind(store.stateMachine);
@@ -107,6 +108,9 @@ async function runMember(
       );
     });
   const ids = await fillStore(client, propose);
+  // The store keeps a history of the wall time only after its origin has changed.
+  jump.ms = 5000;
+  await propose({ type: "tick" });
   const calls = [];
   for (const call of CALLS) {
     const bytes = hexOf(encode({ type: "call", ...call }));
