@@ -345,7 +345,9 @@ describe("the lease of an application", () => {
 
           // The job fails instead. In format version 1, its worker reports that.
           const ofJob = version === 1 ? "RAFT_INVALID_COMMAND" : "finished";
-          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : "RAFT_FORBIDDEN");
+          const isUnknown = version === 1 && command.type === "report-stacks";
+          const refusal = isUnknown ? "invalid-command" : "RAFT_FORBIDDEN";
+          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : refusal);
           expect(await leases(), place).toEqual(before);
         }
       },

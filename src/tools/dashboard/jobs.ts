@@ -5,6 +5,7 @@ import { valueToJson } from "../../index.ts";
 import type { JobState, KvClient, KvJobInfo, KvValue } from "../../index.ts";
 import { holderOf } from "../../store/util/holders.ts";
 import type { JobAction, JobLine, ShownJob } from "./state.ts";
+import { visible } from "../../raft/util/logging.ts";
 
 /** Maximum number of jobs that are read to find those that run. */
 const MAX_READ = 1000;
@@ -74,7 +75,7 @@ export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
     Result: job.resultProblem === undefined ? jsonOf(job.result) : `none: ${job.resultProblem}`,
     Error: job.error,
     Stack: job.stack,
-    Failures: job.failures.map(({ at, error }) => `${at.toJSON()} ${error}`).join("\n"),
+    Failures: job.failures.map(({ at, error }) => `${at.toJSON()} ${visible(error)}`).join("\n"),
     Attempts: String(job.attempts),
     Key: job.key,
     Group: job.group,

@@ -345,7 +345,7 @@ class Run {
       const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
       const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
       const shown = kept.jobs.map(({ failures, ...job }) => {
-        const reasons = failures?.map(({ reason }) => reason);
+        const reasons = failures?.map((each) => each.reason);
         return { ...job, queue: name, failed: reasons && { reasons, stack: undefined } };
       });
       compared.push([shown, done.toReversed()]);

@@ -6,7 +6,9 @@ import type { Job } from "./records.ts";
 
 /** Notes that the present attempt has failed. Only the last failure keeps its stack. */
 export function noteFailure(job: Job, reason: string, date: number): void {
-  const earlier = (job.failures ?? []).slice(1 - MAX_FAILURES).map(({ stack: _, ...rest }) => rest);
+  const earlier = (job.failures ?? [])
+    .slice(1 - MAX_FAILURES)
+    .map((each) => ({ date: each.date, reason: each.reason }));
   const { stack } = job;
   if (stack !== undefined) job.stack = undefined;
   job.failures = [...earlier, { date, reason, ...(stack === undefined ? {} : { stack }) }];
