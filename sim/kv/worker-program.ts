@@ -114,9 +114,12 @@ export async function endSchedules(process: Process): Promise<Step> {
   // A copy of a command can arrive after its client has given up.
   await pause(clock, CALL_MS / 2);
   let all = await schedules();
-  // The schedule of a hostile client may never occur.
+  // The schedule of a hostile client may never occur, and that client can make a queue so small that it stays full.
   const late = (): string | undefined =>
-    all.find((each) => periodOf(each) !== undefined && (each.next ?? 0) <= clock.wallTime())?.name;
+    all.find(
+      (each) =>
+        periodOf(each) !== undefined && !each.isQueueFull && (each.next ?? 0) <= clock.wallTime(),
+    )?.name;
   while (late() !== undefined && clock.now() < deadline) {
     await pause(clock, 100);
     all = await schedules();
