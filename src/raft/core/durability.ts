@@ -104,7 +104,7 @@ function isWritePending(state: RaftState): boolean {
   );
 }
 
-/** Returns a write with all changes since the last one; `undefined` if there are none or too many writes are in flight. */
+/** Returns the next write, which has all unwritten changes. Returns `undefined` if nothing has changed, or if too many writes are in flight. */
 export function takeWrite(state: RaftState): Write | undefined {
   const { durability, log, options } = state;
   if (durability.inFlight.length >= options.maxWritesInFlight || !isWritePending(state))

@@ -36,7 +36,7 @@ export function hasData(folder: string): boolean {
   return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
 }
 
-/** Identifies the data in `folder`. Returns `undefined` if there is none, or if it cannot be read. */
+/** Identifies the data in `folder`. Returns `undefined` if the folder has no data or cannot be read. */
 export function guardOf(folder: string): FileId | undefined {
   try {
     return statSync(join(folder, GUARD), { bigint: true });
