@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { MessageChannel, Worker, workerData } from "node:worker_threads";
+import { MessageChannel, receiveMessageOnPort, Worker, workerData } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
 import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
@@ -19,6 +19,8 @@ import type { Service } from "./serve.ts";
 
 export interface ThreadData {
   readonly quorateMember: Settings;
+  /** Carries orders and reports. The port of the worker is not private: `node --watch` and monitoring agents also use it. */
+  readonly port: MessagePort;
   /** URL of the thread's program. */
   readonly entry: string;
   /** URL of the API of tsx, if the thread must register it. */
@@ -52,20 +54,27 @@ export function isMemberThread(): boolean {
 export async function serveInThread(settings: Settings, service: Service): Promise<void> {
   const entry = entryOfThread();
   const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
-  const data: ThreadData = { quorateMember: settings, entry, tsx: tsxFor(modules) };
-  const thread = new Worker(BOOTSTRAP, { eval: true, workerData: data, name: "quorate" });
-  const order = (message: Order): void => thread.postMessage(message, []);
+  const { port1: port, port2 } = new MessageChannel();
+  const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx: tsxFor(modules) };
+  const thread = new Worker(BOOTSTRAP, {
+    eval: true,
+    workerData: data,
+    transferList: [port2],
+    name: "quorate",
+  });
+  const order = (message: Order): void => port.postMessage(message, []);
   let failure: RaftError | undefined;
   let timer: Timer | undefined;
 
-  thread.on("message", (reports: readonly Report[]) => {
+  const onReports = (reports: readonly Report[]): void => {
     order("read");
     for (const report of reports) {
       if (report.type === "log") service.logger[report.level](report.text);
       else if (report.type === "note") service.onNote(report.note);
       else failure = new RaftError(report.code, report.text);
     }
-  });
+  };
+  port.on("message", onReports);
   thread.on("error", (cause: unknown) => {
     const code = isRaftError(cause, "RAFT_INVALID_OPTION") ? cause.code : "RAFT_INTERNAL";
     failure ??= new RaftError(code, `the member's thread has crashed: ${messageOf(cause)}`, {
@@ -80,11 +89,14 @@ export async function serveInThread(settings: Settings, service: Service): Promi
   service.onRenewable(async (credentials) => {
     const { port1: answer, port2: done } = new MessageChannel();
     const closed = new Promise((resolve) => answer.once("close", resolve));
-    thread.postMessage({ credentials, done } satisfies Order, [done]);
+    port.postMessage({ credentials, done } satisfies Order, [done]);
     await Promise.race([closed, exited]);
     answer.close();
   });
   const exitCode = await exited;
+  // The event "exit" can overtake the last reports.
+  for (let last; (last = receiveMessageOnPort(port));) onReports(last.message as Report[]);
+  port.close();
   ignore();
   timer?.cancel();
   if (failure !== undefined) throw failure;

@@ -1,7 +1,7 @@
 /** The program of a member's thread. It never waits for the thread of the service, which may be blocked. */
 
 import { inspect } from "node:util";
-import { parentPort, workerData } from "node:worker_threads";
+import { workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { serve } from "./serve.ts";
@@ -12,6 +12,7 @@ import type { Order, Report, ThreadData } from "./start-thread.ts";
 const MAX_LINES = 1000;
 const MAX_NOTES = 100;
 
+const { quorateMember: settings, port } = workerData as ThreadData;
 const stopping = new AbortController();
 const lines: Report[] = [];
 const notes: Report[] = [];
@@ -29,7 +30,7 @@ function send(): void {
   }
   dropped = 0;
   isUnread = true;
-  parentPort?.postMessage([...lines.splice(0), ...notes.splice(0)], []);
+  port.postMessage([...lines.splice(0), ...notes.splice(0)], []);
 }
 
 function log(level: keyof Logger, text: string): void {
@@ -37,7 +38,7 @@ function log(level: keyof Logger, text: string): void {
   send();
 }
 
-parentPort?.on("message", (order: Order) => {
+port.on("message", (order: Order) => {
   if (order === "stop") return stopping.abort();
   if (order !== "read") {
     void renew?.(order.credentials);
@@ -55,7 +56,7 @@ process.on("unhandledRejection", (error) => {
 });
 
 try {
-  await serve((workerData as ThreadData).quorateMember, {
+  await serve(settings, {
     signal: stopping.signal,
     logger: {
       info: (text) => log("info", text),
