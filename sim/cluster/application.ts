@@ -12,7 +12,8 @@ import type { TableStore } from "../../src/raft/tables/records.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Schedule } from "../schedule/schedule.ts";
-import type { Scheduler } from "../engine/scheduler.ts";
+import type { Oscillator } from "../engine/clock.ts";
+import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 
 export interface Application<Operation extends ClientOperation = ClientOperation> {
@@ -54,6 +55,16 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly onReturn: (operation: Operation) => void;
 }
 
+/** One incarnation of a node. `isForeign`: it belongs to another cluster. */
+export interface StartedMember {
+  readonly slot: number;
+  readonly node: RaftNode;
+  readonly actor: Actor;
+  readonly clock: Clock;
+  readonly oscillator: Oscillator;
+  readonly isForeign: boolean;
+}
+
 export interface Workload<Operation extends ClientOperation> {
   /** All calls so far, in the order in which they began. */
   readonly history: readonly Operation[];
@@ -66,6 +77,8 @@ export interface Workload<Operation extends ClientOperation> {
   readonly isNeverSilent?: boolean;
   /** Time in milliseconds that `finish` may need, if this is longer than calls usually take. */
   readonly finishMs?: number;
+  /** Called when a member has started, before its first turn. */
+  onStarted?(member: StartedMember): void;
   /** Schedules all planned operations. */
   start(): void;
   /** Makes up to `count` calls at once, from a client that connects directly to this node. */

@@ -306,6 +306,8 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
           node.on("stopped", (failure) => {
             if (incarnation.actor.isAlive) this.#onStopped(slot, incarnation, failure);
           });
+          const { oscillator, isForeign } = process;
+          this.workload.onStarted?.({ ...incarnation, slot, node, oscillator, isForeign });
           this.nemesis.on("restarts", slot);
         },
         onStartFailed: (_, incarnation, error) => this.#onStopped(slot, incarnation, error),

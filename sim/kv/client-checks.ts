@@ -1,7 +1,8 @@
 /**
  * Checks of client results. S17: a result is correct. S19: a read reflects everything that was acknowledged before it began, and equals
  * the model's state at its index. S32: a resource that checks tokens accepts no write of an earlier holder of its lock. S33: a copy of
- * the store that follows a watch equals the model, too. S34: transfers between accounts keep the total.
+ * the store that follows a watch equals the model, too. S34: transfers between accounts keep the total. S58: a read through
+ * the own member equals the model at one index, which is at least the last one that was committed when the read began.
  */
 
 import type { LogIndex } from "../../src/raft/core/types.ts";
@@ -9,7 +10,8 @@ import type { Ghost } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
-import type { KvOperation } from "./operation.ts";
+import { CELL_PREFIX, CELLS, labelOf } from "./ledger.ts";
+import type { KvOperation, OwnRead } from "./operation.ts";
 import { isDataOf } from "./store-model.ts";
 import type { Step } from "./process.ts";
 import { textsWrittenBy } from "./decoded-commands.ts";
@@ -19,8 +21,8 @@ export class ClientChecks {
   readonly #machines: MachineChecks;
   /** The highest log index in any result so far. */
   #acknowledged: LogIndex = 0;
-  /** Value of `#acknowledged` when an operation began, by operation. */
-  readonly #atStart = new Map<number, LogIndex>();
+  /** The last acknowledged and the last committed entry when an operation began, by operation. */
+  readonly #atStart = new Map<number, { acknowledged: LogIndex; committed: LogIndex }>();
   /** Values of rejected writes. Each value is written only once, so none of these may ever be visible. */
   readonly #rejected = new Set<string>();
   readonly #executed = new Set<string>();
@@ -32,13 +34,16 @@ export class ClientChecks {
   }
 
   onInvoke(operation: KvOperation): void {
-    this.#atStart.set(operation.id, this.#acknowledged);
+    const committed = this.#ghost.golden.lastIndex;
+    this.#atStart.set(operation.id, { acknowledged: this.#acknowledged, committed });
   }
 
   onReturn(operation: KvOperation): void {
     const { index, outcome, type } = operation;
-    const floor = this.#atStart.get(operation.id) ?? 0;
+    const { acknowledged: floor = 0, committed = 0 } = this.#atStart.get(operation.id) ?? {};
     this.#atStart.delete(operation.id);
+    if (operation.ownRead !== undefined)
+      this.#checkOwnRead(operation, operation.ownRead, committed);
     if (outcome === "rejected") return this.#onRejected(operation);
     const total = operation.step?.total ?? 0;
     if (total !== 0) this.#report("S34", operation, `found accounts with a total of ${total}`);
@@ -106,6 +111,24 @@ export class ClientChecks {
       operation,
       `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.index)})`,
     );
+  }
+
+  #checkOwnRead(operation: KvOperation, read: OwnRead, committed: LogIndex): void {
+    this.#machines.follow();
+    const { store } = this.#machines.model;
+    const { lastIndex } = this.#ghost.golden;
+    const holdsAt = (index: LogIndex): boolean =>
+      "key" in read
+        ? store.at(read.key, index)?.index === read.modifiedIndex
+        : CELLS.every(
+            (cell) => labelOf(store.dataAt(CELL_PREFIX + cell, index)) === read.labels[cell],
+          );
+    let first = committed;
+    while (first <= lastIndex && !holdsAt(first)) first += 1;
+    const isOwnIndexRight = !("key" in read) || (read.index <= lastIndex && holdsAt(read.index));
+    if (first <= lastIndex && isOwnIndexRight) return;
+    const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
+    this.#ghost.report("S58", text, undefined);
   }
 
   #checkCopy(operation: KvOperation, index: LogIndex, copy: Step["copy"]): void {

@@ -4,6 +4,7 @@ import type { LogIndex } from "../../src/raft/core/types.ts";
 import type { KvCommand, KvResult } from "../../src/store/protocol/commands.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import type { OperationType } from "../schedule/schedule.ts";
+import type { Labels } from "./ledger.ts";
 import type { Step } from "./process.ts";
 
 export interface KvOperation extends ClientOperation {
@@ -29,7 +30,14 @@ export interface KvOperation extends ClientOperation {
   step?: Step | undefined;
   /** Only for programs: the id of the cluster, if the client has used no other one. */
   cluster?: string | undefined;
+  /** Only for the reads of services, with the outcome `"ok"`. */
+  readonly ownRead?: OwnRead | undefined;
 }
+
+/** The result of a `get`, or of the query `look`. */
+export type OwnRead =
+  | { readonly key: string; readonly index: LogIndex; readonly modifiedIndex: LogIndex | undefined }
+  | { readonly labels: Labels };
 
 /** Maximum number of characters of a value in descriptions. Longer values are truncated to half of it. */
 const MAX_SHOWN = 98;

@@ -33,6 +33,7 @@ const LEFT_OUT = {
   resignation: 0,
   isReceiving: 0,
   forwarding: 0,
+  readLease: 0,
   // Empty between turns.
   outbox: 0,
 } as const;

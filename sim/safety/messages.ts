@@ -119,7 +119,7 @@ export class MessageChecks {
     const { type, to } = message;
     if (type === "Heartbeat" || type === "HeartbeatResponse") return;
     // A delayed read of a client.
-    if (type === "ReadIndex" || type === "ReadIndexResponse") return;
+    if (["ReadIndex", "ReadIndexResponse", "LeaseRequest", "LeaseGrant"].includes(type)) return;
     if (type === "AppendEntriesResponse" && message.success) return;
     const receiver = this.#ghost.view(to);
     if (receiver === undefined || !this.silent.includes(receiver.slot)) return;

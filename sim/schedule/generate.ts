@@ -37,7 +37,15 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const { profile = "default" } = options;
   if (profile === "raft") return generateForRaft(seed, options);
   const schedule = generateWith(seed, profile, options);
-  return profile === "calm" ? schedule : withStaging(withOldFormat(withHostileClients(schedule)));
+  if (profile === "calm") return schedule;
+  return withServices(withStaging(withOldFormat(withHostileClients(schedule))));
+}
+
+/** Lets services read through their members, most often if they can use leases. */
+function withServices(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate services");
+  if (!rng.chance(allowsLeases(schedule) ? 600_000 : 150_000)) return schedule;
+  return { ...schedule, servicesReadEveryMs: rng.pick([30, 80, 80]) };
 }
 
 /** Replaces a few increments by hostile clients, in a third of the seeds. They start in groups with different roles. */

@@ -218,6 +218,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, oldFormatUntilMs: undefined },
     { ...schedule, reportsCrashes: undefined },
     { ...schedule, verifyEveryMs: undefined },
+    { ...schedule, servicesReadEveryMs: undefined },
     { ...schedule, clocks },
     { ...schedule, snapshot: {} },
     { ...schedule, inbox: {} },
@@ -260,6 +261,7 @@ function oddities({
     (stateOnDisk === undefined ? 0 : 1 + Object.keys(stateOnDisk).length) +
     Number(rest.reportsCrashes === true) +
     Number(rest.verifyEveryMs !== undefined) +
+    Number(rest.servicesReadEveryMs !== undefined) +
     clocks.reduce((sum, clock) => sum + differences(clock, PLAIN_CLOCK), 0) +
     clients.reduce((sum, client) => sum + 1 + differences(client, PLAIN_CLIENT), 0) +
     rest.operations.reduce((sum, each) => sum + differences(each, plainOperation(each)), 0) +

@@ -48,6 +48,8 @@ export interface Schedule {
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */
   readonly verifyEveryMs?: number | undefined;
+  /** Mean time between two reads of the service that embeds each member of the store. Without it, there are no services. */
+  readonly servicesReadEveryMs?: number | undefined;
   /** The clocks, one per node. */
   readonly clocks: readonly ClockModel[];
   readonly clients: readonly ClientPlan[];

@@ -8,6 +8,7 @@ import { from } from "./support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, Server } from "./support/server.ts";
 import { follower, leaderInAgreement } from "./support/story.ts";
 import { configuration } from "./support/world.ts";
+import type { Setup } from "./support/server.ts";
 
 /** Returns the last request for a read index that `server` has sent. */
 function request(server: Server): ReadIndex {
@@ -30,22 +31,31 @@ test.each(["b", "x"])("rule 49: a read on %s returns the commit index of the lea
   expect(other.state.commitIndex).toBe(3);
 });
 
-test("rule 49: the leader answers a follower only after a majority has confirmed its leadership", () => {
-  const a = leaderInAgreement();
+test.each<readonly [string, Setup]>([
+  ["one of five voters", { voters: "abcde" }],
+  ["a learner", { voters: "acd", learners: "b" }],
+  ["only one of the new voters", { voters: "abc", outgoing: "acd" }],
+])("rule 49: the leader answers %s only after a majority has confirmed it", (_, setup) => {
+  const a = leaderInAgreement(setup);
   a.receive(from("b", 1).readIndex(7));
   const { round } = a.state.leadership ?? {};
   expect(a.sentOf("ReadIndexResponse")).toEqual([]);
-  a.receive(from("c", 1).heartbeatResponse(round));
-  expect(a.sent()).toMatchObject([
-    { type: "ReadIndexResponse", to: "b", request: 7, index: 1, leaderCommit: 1 },
-  ]);
+  for (const id of "cd") a.receive(from(id, 1).heartbeatResponse(round));
+  expect(a.sentOf("ReadIndexResponse")).toMatchObject([{ to: "b", request: 7 }]);
   expect(a.reads).toEqual([]);
 });
 
+test("rule 49: the leader answers at once if it and the follower are a majority", () => {
+  const a = leaderInAgreement().receive(from("b", 1).readIndex(7));
+  expect(a.sent()).toMatchObject([
+    { type: "ReadIndexResponse", to: "b", request: 7, index: 1, leaderCommit: 1 },
+  ]);
+});
+
 test("rule 48: the leader answers a lease read of a follower at once while its lease is valid", () => {
-  const a = leaderInAgreement();
+  const a = leaderInAgreement({ voters: "abcde" });
   a.receive(from("b", 1).readIndex(6, true));
-  a.receive(from("c", 1).heartbeatResponse(a.state.leadership?.round));
+  for (const id of "cd") a.receive(from(id, 1).heartbeatResponse(a.state.leadership?.round));
   a.sent();
   a.receive(from("b", 1).readIndex(7, true));
   expect(a.sent()).toMatchObject([{ type: "ReadIndexResponse", request: 7, index: 1 }]);

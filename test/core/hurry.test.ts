@@ -216,14 +216,14 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
       tellAll(network.settle().isolate("a"), voters.slice(1));
       expect(hasLease(a.state, a.now)).toBe(true);
 
-      expect(leaders(network.advance(ELECTION_MS - 1))).not.toContain("b2");
+      expect(leaders(network.advance(0.4 * ELECTION_MS - 1))).not.toContain("b2");
       expect(hasLease(a.state, a.now)).toBe(false);
       expect(leaders(network.advance(2))).toContain("b2");
     },
   );
 });
 
-const promises = (a: Server): boolean[] => [
+const promises = (a: Server): unknown[] => [
   ...new Set(a.sentOf("Heartbeat").map(({ promise }) => promise)),
 ];
 
@@ -244,7 +244,8 @@ describe("rule 112: a lease rests only on promises", () => {
   ])("a leader asks for promises for two election timeouts after %s lease read", (_, read) => {
     const a = read(leaderInAgreement());
     for (const end = a.now + 2 * ELECTION_MS - HEARTBEAT_MS; a.now < end;) beat(a);
-    expect(promises(a)).toEqual([true]);
+    expect(promises(a)).toEqual(["short"]);
+    beat(a).sent();
     expect(promises(beat(a))).toEqual([false]);
   });
 
@@ -256,7 +257,7 @@ describe("rule 112: a lease rests only on promises", () => {
     while (a.now < start + 2 * ELECTION_MS - HEARTBEAT_MS)
       a.advance(HEARTBEAT_MS).receive(from("b", 1).agrees(1));
     beat(a);
-    expect(hasLease(a.state, start + 1.9 * ELECTION_MS + 1)).toBe(false);
+    expect(hasLease(a.state, start + 1.4 * ELECTION_MS)).toBe(false);
   });
 
   test("a late response to a heartbeat without a promise gives no lease", () => {

@@ -10,7 +10,7 @@ import type { Setup } from "./support/server.ts";
 import { follower, leaderInAgreement } from "./support/story.ts";
 import { configuration } from "./support/world.ts";
 
-const LEASE_MS = 0.9 * ELECTION_MS;
+const LEASE_MS = 0.9 * 0.4 * ELECTION_MS;
 
 /** Returns a leader that has just sent a heartbeat for a lease read, which `answers` have answered. */
 function leased(setup: Setup & { readonly answers: string }): Server {
@@ -65,7 +65,7 @@ test("rule 48: the response to an older heartbeat does not extend the lease", ()
   const a = leased({ answers: "b" });
   const { round = 0 } = a.state.leadership ?? {};
   const since = a.now;
-  for (let count = 0; count < 5; count += 1) a.advance(HEARTBEAT_MS);
+  for (let count = 0; count < 3; count += 1) a.advance(HEARTBEAT_MS);
   a.receive(from("b", 1).heartbeatResponse(round));
   a.now = since + LEASE_MS;
 

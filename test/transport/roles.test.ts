@@ -35,6 +35,8 @@ const ROWS: Record<PeerMessage["type"], string> = {
   HeartbeatResponse: "Speak Raft",
   ReadIndex: "Speak Raft",
   ReadIndexResponse: "Speak Raft",
+  LeaseRequest: "Speak Raft",
+  LeaseGrant: "Speak Raft",
   InstallSnapshot: "Speak Raft",
   InstallSnapshotResponse: "Speak Raft",
   SnapshotChunk: "Speak Raft",

@@ -52,7 +52,7 @@ export class Calls {
   }
 
   /** The cluster that has answered last. */
-  get cluster(): Readonly<Pick<KnownCluster, "uid" | "fingerprintAt">> {
+  get cluster(): Readonly<Pick<KnownCluster, "uid" | "rollback" | "fingerprintAt">> {
     return this.#cluster;
   }
 
@@ -89,7 +89,7 @@ export class Calls {
     options: ReadOptions = NO_OPTIONS,
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
-    const type = READ_TYPES[options.consistency ?? "linearizable"];
+    const type = READ_TYPES[options.consistency ?? this.settings.consistency];
     return this.#dispatcher.run(new ReadRequest(type, queryBytes(query), false), accept, options);
   }
 

@@ -48,6 +48,8 @@ export interface ClientOptions {
   readonly random?: (() => number) | undefined;
   /** Maximum duration of a call in milliseconds, with all its attempts. Can be set for each call. Default 10,000. */
   readonly timeoutMs?: number | undefined;
+  /** The consistency of reads that name none; see `ReadOptions`. Default `"linearizable"`. */
+  readonly consistency?: "linearizable" | "lease" | undefined;
   /**
    * Time in milliseconds without progress after which the client tries another node. Each step of opening a connection
    * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
@@ -91,7 +93,7 @@ export interface ReadOptions extends CallOptions {
   /**
    * `"linearizable"` (default): the result reflects every command that was answered before the call.
    *
-   * `"lease"`: the same, but faster. This is only safe if the clocks of the nodes differ in speed by less than 10 %.
+   * `"lease"`: the same, but faster, most of all with `embed`. This is only safe if the clocks of the nodes differ in speed by less than 10 %.
    *
    * `"local"`: the result reflects what the connected node has applied, which can be arbitrarily old. This also works
    * without a leader. To read from a certain node, create a client with only that endpoint, and use it only for local
@@ -127,6 +129,7 @@ const rules: Rules<keyof ClientOptions> = {
   clock: hasMethods(...clockMethods),
   random: anyFunction,
   timeoutMs: milliseconds,
+  consistency: oneOf("linearizable", "lease"),
   attemptTimeoutMs: milliseconds,
   retryBaseMs: milliseconds,
   retryMaxMs: milliseconds,
@@ -141,6 +144,7 @@ const defaults = {
   clock: systemClock,
   random: systemRandom,
   timeoutMs: 10_000,
+  consistency: "linearizable" as "linearizable" | "lease",
   attemptTimeoutMs: DEFAULT_ATTEMPT_TIMEOUT_MS,
   retryBaseMs: 20,
   retryMaxMs: 200,

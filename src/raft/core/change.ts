@@ -116,6 +116,8 @@ export function continueChange(state: RaftState, leadership: Leadership): void {
   if (next === undefined) return;
 
   startRound(state, leadership);
+  // A read lease relies on the promises of one quorum, which only overlaps the quorums of the next configuration.
+  if (state.now < leadership.formerGrantsUntil) return;
   if (obstacleTo(state, leadership, next) === undefined)
     appendConfiguration(state, leadership, next);
 }
@@ -132,15 +134,17 @@ export function obstacleOf(state: RaftState): Obstacle | undefined {
  * after the same time. The next heartbeat makes a member that has never received an entry connect again, and so learn of its removal.
  * Called at each tick.
  */
-export function forgetRemoved(state: RaftState, { progress }: Leadership): void {
+export function forgetRemoved(state: RaftState, { progress, holders }: Leadership): void {
   const { electionTimeoutMs, heartbeatIntervalMs } = state.options;
   if (!isLastCommitted(state.configurations, state.commitIndex)) return;
   const members = membersOf(configurationOf(state));
   for (const peer of progress.values()) {
     if (has(members, peer.id)) peer.removedAt = undefined;
     else if (peer.removedAt === undefined) peer.removedAt = state.now;
-    else if (state.now >= peer.removedAt + electionTimeoutMs + heartbeatIntervalMs)
+    else if (state.now >= peer.removedAt + electionTimeoutMs + heartbeatIntervalMs) {
       progress.delete(peer.id);
+      holders.delete(peer.id);
+    }
   }
 }
 
@@ -195,6 +199,7 @@ function appendConfiguration(
     progress.set(member.id, newProgress(member.id, id.index - 1));
   }
   leadership.catchUp = undefined;
+  leadership.formerGrantsUntil = leadership.grantedUntil;
   // Fewer voters may be enough now. Waiting reads are checked again at the end of the turn.
   commitOwnTerm(state);
 }

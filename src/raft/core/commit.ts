@@ -6,7 +6,7 @@ import type { Progress } from "./progress.ts";
 import { quorumValue } from "./quorum.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
-import type { LogIndex } from "./types.ts";
+import type { LogIndex, NodeId } from "./types.ts";
 
 /**
  * Time in milliseconds after which followers learn about a commit by a heartbeat, if there is no later append that tells them. Clients
@@ -23,19 +23,29 @@ export function advanceCommit(state: RaftState, index: LogIndex): void {
 /**
  * Commits what a majority has, if this server is the leader: "If there exists an N such that N > commitIndex, a
  * majority of matchIndex[i] >= N, and log[N].term == currentTerm: set commitIndex = N" (figure 2; section 5.4.2). The
- * leader counts only the entries that are on its own disk (thesis 10.2.1).
+ * leader counts only the entries that are on its own disk (thesis 10.2.1). It also waits for the holders of read leases.
  */
 export function commitOwnTerm(state: RaftState): void {
-  const { leadership, options, log } = state;
+  const { leadership, log, now } = state;
   if (leadership === undefined) return;
-  const index = quorumValue(configurationOf(state), (id) =>
-    id === options.id ? log.durableIndex : (leadership.progress.get(id)?.matchIndex ?? 0),
-  );
+  let index = quorumIndex(state);
+  for (const [id, { until }] of leadership.holders)
+    if (now < until) index = Math.min(index, storedBy(state, id));
   if (index <= state.commitIndex || termAt(log, index) !== state.currentTerm) return;
 
   refund(state, leadership, index);
   advanceCommit(state, index);
   leadership.newsDeadline = state.now + NEWS_DELAY_MS;
+}
+
+/** Returns the last entry that a majority has stored, as far as this leader knows. */
+export function quorumIndex(state: RaftState): LogIndex {
+  return quorumValue(configurationOf(state), (id) => storedBy(state, id));
+}
+
+/** Returns the last entry that a member has stored, as far as this leader knows. */
+export function storedBy({ leadership, log, options }: RaftState, id: NodeId): LogIndex {
+  return id === options.id ? log.durableIndex : (leadership?.progress.get(id)?.matchIndex ?? 0);
 }
 
 /** Returns the commit index for a follower that adopts it without checking its log: it has all entries up to there. */

@@ -5,6 +5,7 @@ import { clusterTimeNow } from "./cluster-time.ts";
 import { advanceCommit, commitFor } from "./commit.ts";
 import { send, sendAfterVote } from "./durability.ts";
 import { checkHealth, isBusy } from "./health.ts";
+import { PROMISE_PART } from "./lease.ts";
 import type { Heartbeat, HeartbeatResponse } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import { probeForLostAppends } from "./replication.ts";
@@ -51,7 +52,7 @@ export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
   leadership.heartbeatDeadline = state.now + state.options.heartbeatIntervalMs;
   leadership.newsDeadline = Infinity;
   const time = clusterTimeNow(state, leadership);
-  const promise = state.now < leadership.leaseWantedUntil;
+  const promise = state.now < leadership.leaseWantedUntil && "short";
   for (const progress of leadership.progress.values()) {
     send(state, {
       type: "Heartbeat",
@@ -85,7 +86,11 @@ export function adoptCommit(state: RaftState, leaderCommit: LogIndex): void {
 export function onHeartbeat(state: RaftState, message: Heartbeat): void {
   assert(message.term === state.currentTerm, "the message has the current term");
   followLeader(state, message.from, message.time);
-  if (message.promise) state.promisedUntil = state.stickyUntil;
+  if (message.promise) {
+    const part = message.promise === "short" ? PROMISE_PART : 1;
+    const until = state.now + part * state.options.electionTimeoutMs;
+    state.promisedUntil = Math.max(state.promisedUntil, until);
+  }
   adoptCommit(state, message.leaderCommit);
   sendAfterVote(state, {
     type: "HeartbeatResponse",

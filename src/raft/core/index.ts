@@ -12,6 +12,8 @@ export type {
   HeartbeatResponse,
   InstallSnapshot,
   InstallSnapshotResponse,
+  LeaseGrant,
+  LeaseRequest,
   Message,
   PreVote,
   PreVoteResponse,

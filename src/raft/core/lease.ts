@@ -1,43 +1,130 @@
 /**
- * Leases (thesis 6.4.1). A heartbeat can ask for a promise: the follower does not vote within an election timeout, even if it is
+ * Leases, with which reads need no messages. They need clocks whose speeds differ by less than 10 %, because each server measures the time
+ * on its own clock.
+ *
+ * **The lease of the leader** (thesis 6.4.1). A heartbeat can ask for a promise: the follower does not vote for a while, even if it is
  * told that the leader is gone. If a majority has promised, no other server can become leader for that time, and the leader answers
- * reads without another round of heartbeats.
+ * reads without another round of heartbeats. Promises delay the election after a crash of the leader. So they are short, and it only asks
+ * for them while reads want a lease.
  *
- * Promises delay the election after a crash of the leader. So it only asks for them while reads want a lease.
+ * **Read leases** (Moraru, Andersen and Kaminsky: "Paxos Quorum Leases", 2014). While a member holds one, its log has every committed
+ * entry. So its state is current for all data that no later entry of its log changes. The leader can be a holder itself. It keeps three rules:
  *
- * This needs clocks whose speeds differ by less than 10 %, because each server measures the time on its own clock.
+ * 1. It grants a read lease only to a member that has all committed entries, and then commits only what all holders have stored.
+ * 2. A read lease ends within its own lease, so no other leader can commit meanwhile.
+ * 3. It does nothing that would end its own lease early. It does not vote, hand over, or change the voters twice.
  */
 
-import { isVoter } from "./membership.ts";
-import { hasQuorum } from "./quorum.ts";
-import { configurationOf } from "./state.ts";
+import { quorumIndex, storedBy } from "./commit.ts";
+import { send, sendAfterVote } from "./durability.ts";
+import { termAt } from "./log.ts";
+import { has, isVoter, membersOf } from "./membership.ts";
+import type { LeaseGrant, LeaseRequest } from "./message.ts";
+import { quorumValue } from "./quorum.ts";
+import { configurationOf, headerTo, seedFrom } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
+import type { NodeId } from "./types.ts";
 
-/** The duration of a lease as a part of the minimum election timeout. The rest allows for clocks of different speeds. */
+/** The duration of a short promise, as a part of the minimum election timeout. */
+export const PROMISE_PART = 0.4;
+
+/** The part of a promised time on which a server relies. The rest allows for clocks of different speeds. */
 const LEASE_PART = 0.9;
 
 /** Time for which a leader keeps its lease up after a read has wanted it, in minimum election timeouts. */
 const WANTED_FOR_TIMEOUTS = 2;
+
+/** Minimum time between two requests for a read lease, in heartbeat intervals. It is below 1, because heartbeats may be the only cause of turns. */
+const ASK_EVERY = 0.8;
 
 /** Makes the next heartbeats ask for promises, because a read could use a lease. */
 export function wantLease({ now, options }: RaftState, leadership: Leadership): void {
   leadership.leaseWantedUntil = now + WANTED_FOR_TIMEOUTS * options.electionTimeoutMs;
 }
 
+/** Whether this server holds the lease of a leader at the time `now`. */
+export function hasLease(state: Readonly<RaftState>, now: number): boolean {
+  return now < leaseEnd(state, now);
+}
+
 /**
- * Whether this server holds a lease at the time `now`. The lease starts when a heartbeat is sent, not when it is
+ * Returns the time at which the lease of this leader ends, as it is known at `now`. The lease starts when a heartbeat is sent, not when it is
  * answered. Without CheckQuorum there is none, because servers then vote at any time.
  */
-export function hasLease(state: Readonly<RaftState>, now: number): boolean {
+function leaseEnd(state: Readonly<RaftState>, now: number): number {
   const { leadership, options } = state;
   if (leadership === undefined || leadership.hasAskedSuccessor || !options.checkQuorum)
-    return false;
+    return -Infinity;
   const configuration = configurationOf(state);
   // The only voter that is left may restart, and then leads at once.
-  if (!isVoter(configuration, options.id)) return false;
-  const since = now - LEASE_PART * options.electionTimeoutMs;
-  return hasQuorum(
-    configuration,
-    (id) => id === options.id || (leadership.progress.get(id)?.promisedAt ?? -Infinity) > since,
+  if (!isVoter(configuration, options.id)) return -Infinity;
+  const promisedAt = quorumValue(configuration, (id) =>
+    id === options.id ? now : (leadership.progress.get(id)?.promisedAt ?? -Infinity),
   );
+  return promisedAt + LEASE_PART * PROMISE_PART * options.electionTimeoutMs;
+}
+
+/** Asks for a read lease, or for a longer one, unless this server has just done so. */
+export function onReading(state: RaftState): void {
+  const { leader, leadership, now, options, readLease } = state;
+  const isDue = now >= readLease.askedAt + ASK_EVERY * options.heartbeatIntervalMs;
+  if (leader === undefined || !isDue) return;
+  readLease.askedAt = now;
+  if (leadership !== undefined) return extend(state, now, grant(state, leadership, leader));
+  const request = { run: seedFrom(options.seed), askedAt: Math.floor(now) };
+  sendAfterVote(state, { type: "LeaseRequest", ...headerTo(state, leader), ...request });
+}
+
+/** A refused request gets no answer. */
+export function onLeaseRequest(state: RaftState, { from, run, askedAt }: LeaseRequest): void {
+  if (state.leadership === undefined) return;
+  const durationMs = Math.floor(grant(state, state.leadership, from));
+  if (durationMs > 0)
+    send(state, { type: "LeaseGrant", ...headerTo(state, from), run, askedAt, durationMs });
+}
+
+export function onLeaseGrant(state: RaftState, { run, askedAt, durationMs }: LeaseGrant): void {
+  // An earlier process of this server had another clock.
+  if (run === seedFrom(state.options.seed)) extend(state, askedAt, durationMs);
+}
+
+/** The lease starts with the request, because the grant may have been delayed for any time. */
+function extend({ readLease }: RaftState, askedAt: number, durationMs: number): void {
+  if (durationMs > 0)
+    readLease.until = Math.max(readLease.until, askedAt + LEASE_PART * durationMs);
+}
+
+/** Makes commits wait for a member, if it keeps up. Returns the duration of its read lease in milliseconds, or 0. */
+function grant(state: RaftState, leadership: Leadership, id: NodeId): number {
+  const { now, commitIndex, options } = state;
+  if (!mayHold(state, id)) return 0;
+  wantLease(state, leadership);
+  const last = leadership.holders.get(id);
+  const holder = { until: last?.until ?? -Infinity, askedAt: now, awaited: quorumIndex(state) };
+  leadership.holders.set(id, holder);
+
+  // All writes wait for a holder. So it may be behind the majority by no more than the time between two requests.
+  const isRecent = last !== undefined && now - last.askedAt < options.electionTimeoutMs;
+  const stored = storedBy(state, id);
+  const until = leaseEnd(state, now);
+  if (stored < (isRecent ? last.awaited : commitIndex) || until <= now) return 0;
+  // Until it has committed an entry of its own term, a new leader does not know which entries are committed (section 8).
+  if (leadership.transfer !== undefined || termAt(state.log, commitIndex) !== state.currentTerm)
+    return 0;
+
+  holder.until = Math.max(holder.until, until);
+  leadership.grantedUntil = Math.max(leadership.grantedUntil, until);
+  // The leader belongs to the majority that has promised, also after it has stepped down.
+  state.lastLeader = options.id;
+  state.promisedUntil = Math.max(state.promisedUntil, until);
+  state.stickyUntil = Math.max(state.stickyUntil, until);
+  // Otherwise the member catches up now, and its next request succeeds.
+  return stored >= commitIndex ? until - now : 0;
+}
+
+/** An only voter leads at once after a restart. It would not wait for the read lease of a learner. */
+function mayHold(state: RaftState, id: NodeId): boolean {
+  const configuration = configurationOf(state);
+  const isAlone = configuration.voters.length === 1 || configuration.votersOutgoing.length === 1;
+  return has(membersOf(configuration), id) && (id === state.options.id || !isAlone);
 }

@@ -83,8 +83,11 @@ export interface Heartbeat extends MessageHeader {
   readonly type: "Heartbeat";
   /** At most the receiver's match index, so that the receiver can adopt it without checking its log. */
   readonly leaderCommit: LogIndex;
-  /** Whether the receiver must promise not to vote for an election timeout, so that the leader gets a lease (thesis 6.4.1). */
-  readonly promise: boolean;
+  /**
+   * Whether the receiver must promise not to vote, so that the leader gets a lease (thesis 6.4.1). `"short"`: for 0.4 of the minimum election
+   * timeout. `true`: for all of it, which is the only promise that version 0.2.0 knows.
+   */
+  readonly promise: boolean | "short";
   /** Number of the round, from 1. Each round of heartbeats gets the next number. */
   readonly round: number;
   /** Cluster time of the leader, in milliseconds. */
@@ -143,6 +146,22 @@ export interface ReadIndexResponse extends MessageHeader {
   readonly leaderCommit: LogIndex;
 }
 
+/** Asks the leader for a read lease. While it lasts, no entry is committed that the sender has not stored. */
+export interface LeaseRequest extends MessageHeader {
+  readonly type: "LeaseRequest";
+  /** A random number of the sender's process. */
+  readonly run: number;
+  /** The time on the sender's clock, in whole milliseconds. */
+  readonly askedAt: number;
+}
+
+/** Grants a read lease. `run` and `askedAt` repeat those of the request. */
+export interface LeaseGrant extends Omit<LeaseRequest, "type"> {
+  readonly type: "LeaseGrant";
+  /** The duration of the lease on the leader's clock, in whole milliseconds. */
+  readonly durationMs: number;
+}
+
 /** A message from one core to another. */
 export type Message =
   | PreVote
@@ -157,4 +176,6 @@ export type Message =
   | InstallSnapshotResponse
   | TimeoutNow
   | ReadIndex
-  | ReadIndexResponse;
+  | ReadIndexResponse
+  | LeaseRequest
+  | LeaseGrant;

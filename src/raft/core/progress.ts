@@ -87,8 +87,8 @@ export interface Progress {
   /** The first heartbeat after the one of `promisedAt` from which on all heartbeats have asked for a promise. */
   timedHeartbeat: { readonly round: number; readonly sentAt: number } | undefined;
   /**
-   * The member has made a promise at this time or later. It does not vote for another server within an
-   * election timeout after that (thesis 6.4.1).
+   * The member has made a promise at this time or later. It does not vote for another server while
+   * the promise lasts (thesis 6.4.1).
    */
   promisedAt: number;
   readonly health: Health;

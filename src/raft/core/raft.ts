@@ -37,6 +37,7 @@ import {
   sendHeartbeats,
 } from "./heartbeat.ts";
 import { checkState, checkStep, summarize } from "./invariants.ts";
+import { onLeaseGrant, onLeaseRequest, onReading } from "./lease.ts";
 import { dropFromTail, shrinkTail } from "./log.ts";
 import type { Message } from "./message.ts";
 import type { RaftOptions } from "./options.ts";
@@ -171,6 +172,8 @@ function handle(state: RaftState, input: Input): void {
       return onPropose(state, input);
     case "read":
       return onRead(state, input);
+    case "reading":
+      return onReading(state);
     case "transfer":
       return onTransfer(state, input);
     case "changeMembers":
@@ -198,6 +201,8 @@ function onTick(state: RaftState): void {
   const { leadership } = state;
   if (leadership !== undefined) {
     forgetRemoved(state, leadership);
+    // A read lease may have ended.
+    commitOwnTerm(state);
     onLeaderTick(state, leadership);
   } else if (state.now >= state.electionDeadline) {
     onElectionTimeout(state);
@@ -279,7 +284,7 @@ function answerStale(state: RaftState, message: Message): void {
         hint: { term: 0, index: 0 },
       });
     default:
-      // A late response or a late TimeoutNow: its sender does not need an answer.
+      // A late response, TimeoutNow or LeaseRequest: its sender does not need an answer.
       return undefined;
   }
 }
@@ -306,6 +311,10 @@ function dispatch(state: RaftState, message: Message): void {
       return onReadIndex(state, message);
     case "ReadIndexResponse":
       return onReadIndexResponse(state, message);
+    case "LeaseRequest":
+      return onLeaseRequest(state, message);
+    case "LeaseGrant":
+      return onLeaseGrant(state, message);
     case "AppendEntriesResponse":
     case "HeartbeatResponse":
     case "InstallSnapshotResponse":

@@ -4,6 +4,9 @@
  * For each read the leader remembers its commit index and sends a round of heartbeats. If a majority answers this
  * round, the server was still the leader after the read had arrived. The remembered index then includes every entry
  * that was committed before the read. A read that allows it skips the round while the leader holds a lease.
+ *
+ * The request of a follower counts as its answer: it was sent after the read had arrived, and has the current term. So it needs no round
+ * if the follower and the leader are a majority.
  */
 
 import { commitFor } from "./commit.ts";
@@ -12,7 +15,7 @@ import { forwardRead } from "./forwarded-reads.ts";
 import { hasLease, wantLease } from "./lease.ts";
 import { termAt } from "./log.ts";
 import type { ReadIndex } from "./message.ts";
-import { quorumValue } from "./quorum.ts";
+import { hasQuorum, quorumValue } from "./quorum.ts";
 import type { Input } from "./ready.ts";
 import { configurationOf, headerTo } from "./state.ts";
 import type { Leadership, PendingRead, RaftState } from "./state.ts";
@@ -44,7 +47,7 @@ export function onReadIndex(state: RaftState, { from: peer, request, lease }: Re
 }
 
 /**
- * Answers the new reads for which the lease is enough, and starts one heartbeat round for the others. Called at the end
+ * Answers the new reads that need no round, and starts one heartbeat round for the others. Called at the end
  * of each turn.
  */
 export function startReads(state: RaftState, leadership: Leadership): void {
@@ -57,7 +60,7 @@ export function startReads(state: RaftState, leadership: Leadership): void {
   const { commitIndex } = state;
   leadership.reads = leadership.reads.filter((read) => {
     if (read.index !== undefined) return true;
-    if (read.lease && isLeaseEnough) {
+    if ((read.lease && isLeaseEnough) || isConfirmed(state, read)) {
       answer(state, leadership, read, commitIndex);
       return false;
     }
@@ -66,6 +69,11 @@ export function startReads(state: RaftState, leadership: Leadership): void {
     read.round = leadership.round + 1;
     return true;
   });
+}
+
+function isConfirmed(state: RaftState, { peer }: PendingRead): boolean {
+  if (peer === undefined) return false;
+  return hasQuorum(configurationOf(state), (id) => id === state.options.id || id === peer);
 }
 
 /** Answers the reads whose round a majority has confirmed, in the order of their arrival. */

@@ -44,6 +44,11 @@ export type Input =
    */
   | { readonly type: "read"; readonly batch: number; readonly lease: boolean }
   /**
+   * This server wants a read lease. Pass it in each turn for as long as that is so. Before `state.readLease.until`, each committed entry is in a
+   * `Write` that this server has returned, or was in its log at its start. This needs clocks whose speeds differ by less than 10 %.
+   */
+  | { readonly type: "reading" }
+  /**
    * Transfer the leadership to `target` (thesis 3.10), or to the most up-to-date voter if it is `undefined`. Only a leader
    * acts on it.
    */

@@ -83,6 +83,8 @@ export interface RaftState {
   /** Whether a part of the leader's entries or snapshot has arrived since the last response to a heartbeat. */
   isReceiving: boolean;
   forwarding: Forwarding;
+  /** This server holds a read lease before `until`, which never decreases. `askedAt` is the time of its last request. */
+  readonly readLease: { until: number; askedAt: number };
 
   durability: Durability;
   outbox: Outbox;
@@ -124,6 +126,12 @@ export interface Leadership {
   roundWanted: boolean;
   /** Until this time, heartbeats ask for promises, because a read has recently wanted a lease. */
   leaseWantedUntil: number;
+  /** The members that have asked for a read lease, which can include this leader. */
+  readonly holders: Map<NodeId, Holder>;
+  /** The end of all read leases that this leader has granted. */
+  grantedUntil: number;
+  /** The end of those that it has granted before it appended the last configuration. */
+  formerGrantsUntil: number;
   /** Reads that wait for their confirmation, oldest first. */
   reads: PendingRead[];
   transfer: { readonly target: NodeId; readonly deadline: number; asked: boolean } | undefined;
@@ -136,6 +144,15 @@ export interface Leadership {
   uncommittedBytes: number;
   /** The round in which new voters catch up; `undefined` if none has started since the last configuration. */
   catchUp: CatchUpRound | undefined;
+}
+
+interface Holder {
+  /** Before this time, the leader commits only what the member has stored. */
+  readonly until: number;
+  /** When its last request arrived. */
+  readonly askedAt: number;
+  /** The last entry that a majority had stored at that time. */
+  readonly awaited: LogIndex;
 }
 
 /**
@@ -286,6 +303,7 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     resignation: undefined,
     isReceiving: false,
     forwarding: { reads: [], request: seedFrom(options.seed) * 2 ** 20, requestedAt: -Infinity },
+    readLease: { until: -Infinity, askedAt: -Infinity },
     durability: newDurability(stored.lastIndex),
     outbox: emptyOutbox(),
   };

@@ -47,12 +47,12 @@ export function handOver(state: RaftState, leadership: Leadership): void {
 }
 
 /**
- * Sends one TimeoutNow as soon as the target has the whole log. A retired leader first commits all commands that it has
+ * Sends one TimeoutNow as soon as the target has the whole log, and all read leases have ended. A retired leader first commits all commands that it has
  * accepted, so that their clients get an answer, and then steps down. Called at the end of each turn.
  */
 export function continueTransfer(state: RaftState, leadership: Leadership): void {
   const { transfer, progress } = leadership;
-  if (transfer === undefined || transfer.asked) return;
+  if (transfer === undefined || transfer.asked || state.now < leadership.grantedUntil) return;
   const { lastIndex } = state.log;
   if (progress.get(transfer.target)?.matchIndex !== lastIndex) return;
   const mustLeave = isRetired(state);

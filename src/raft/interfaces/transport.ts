@@ -121,7 +121,7 @@ export interface VerdictMessage {
   readonly verification: Verification;
 }
 
-/** The messages of revision 2. */
+/** The messages that compare states. They need revision 2, like read leases and short promises. */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
 
 /** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, verification, and founding. */

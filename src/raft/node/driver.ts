@@ -43,7 +43,7 @@ import { Members } from "./members/members.ts";
 import type { Settings } from "./options.ts";
 import { Proposals, refusalError } from "./proposals.ts";
 import { NO_QUERY, Reads } from "./reads.ts";
-import type { Consistency, Read } from "./reads.ts";
+import type { Consistency, LeaseHolder, Read } from "./reads.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { Space } from "./disk-space.ts";
 import { Repair } from "./verification/repair.ts";
@@ -79,6 +79,7 @@ export class Driver<Result, Query, Answer> {
   readonly verifier: Verifier;
   /** Number of turns so far. An input that is reported now is handled by the next turn. */
   turns = 0;
+  holder: LeaseHolder | undefined;
   readonly #settings: Settings<Result, Query, Answer>;
   readonly #hooks: DriverHooks;
   readonly #inbox: Inbox;
@@ -378,6 +379,7 @@ export class Driver<Result, Query, Answer> {
 
   #end({ code, message, cause }: RaftError): void {
     this.#timer?.cancel();
+    this.holder?.onInvalid(Infinity);
     this.#applier.stop();
     this.#founder.stop();
     this.#snapshots.stop();
@@ -432,8 +434,12 @@ export class Driver<Result, Query, Answer> {
     // The commands that a leader has accepted are meant for its term, so they do not wait for the next one.
     if (this.#wasLeader || now >= this.#noteLeader(now)) this.#passCalls(now);
     if (now >= raft.deadline) raft.step(now, { type: "tick" });
+    if (this.holder?.isReading(now) === true && this.waitingFor === undefined)
+      raft.step(now, { type: "reading" });
 
     const ready = raft.takeReady();
+    this.holder?.onTurn(raft.state, ready.write);
+    if (this.#suspension !== undefined) this.holder?.onInvalid(this.#applier.index);
     for (const proposed of ready.proposed)
       this.proposals.onProposed(proposed, () => this.leaderHint);
     const onChangeAnswers = this.#onChangeAnswers.splice(0);
@@ -479,7 +485,10 @@ export class Driver<Result, Query, Answer> {
   }
 
   #carryOut(ready: Ready): void {
-    for (const message of ready.messages) this.#settings.transport.send(message);
+    for (const message of ready.messages) {
+      const understood = this.members.forReceiver(message);
+      if (understood !== undefined) this.#settings.transport.send(understood);
+    }
     if (ready.write !== undefined) this.#track(this.#write(ready.write));
     for (const outcome of ready.reads) this.#reads.onOutcome(outcome, () => this.leaderHint);
     for (const request of ready.readEntries) this.#track(this.#readEntries(request));

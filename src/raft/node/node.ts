@@ -43,7 +43,7 @@ import type { Logger } from "../interfaces/logger.ts";
 import { settingsOf } from "./options.ts";
 import type { MemberOptions, Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
-import type { Consistency } from "./reads.ts";
+import type { Consistency, LeaseHolder } from "./reads.ts";
 import { TO_MEMBER } from "../interfaces/transport.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { relay } from "./relay.ts";
@@ -273,6 +273,15 @@ export class RaftNode<
    */
   capture(): Promise<CapturedState> {
     return this.#driver.capture();
+  }
+
+  /**
+   * Lets `holder` read by the read lease of this member.
+   *
+   * @internal
+   */
+  setLeaseHolder(holder: LeaseHolder): void {
+    this.#driver.holder = holder;
   }
 
   /** Whether `status().role` is "leader". It takes much less time. */

@@ -7,7 +7,8 @@
  */
 
 import type { Input, ReadOutcome } from "../core/ready.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { RaftState } from "../core/state.ts";
+import type { LogIndex, Write } from "../core/types.ts";
 import { isRaftError, messageOf, rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
@@ -32,6 +33,16 @@ export interface Read<Query, Answer> {
   readonly requestId: number;
   /** Set by `Reads`. */
   readonly isLocal?: boolean;
+}
+
+/** Code that reads by the read lease of this member (`core/lease.ts`). Its methods must not throw. */
+export interface LeaseHolder {
+  /** Returns whether it wants a read lease at this time. */
+  isReading(now: number): boolean;
+  /** Called in each turn, before the write starts. No other member knows yet that this one has its entries. */
+  onTurn(state: Readonly<RaftState>, write: Write | undefined): void;
+  /** Says that no state up to this index may be used any more: it is wrong, or the member has stopped. */
+  onInvalid(index: LogIndex): void;
 }
 
 interface ConfirmedReads<Query, Answer> {

@@ -47,6 +47,9 @@ const WIRE_TYPE = {
   ReadIndexResponse: 16,
 } as const;
 
+/** The number of each promise on the wire is its position. */
+const PROMISES = [false, true, "short"] as const;
+
 /** Enough for all messages without a snapshot, unless the ids of the servers are long. */
 const USUAL_BYTES = 128;
 
@@ -115,6 +118,8 @@ const rareMessage = variants({
     problem: optional(text),
   },
   Verdict: { verification: verificationRule },
+  LeaseRequest: { term: laterTerm, run: natural, askedAt: anyInteger },
+  LeaseGrant: { term: laterTerm, run: natural, askedAt: anyInteger, durationMs: natural },
 });
 
 /** Returns the encoded message as parts of one frame. The last part can be large and is not a copy. */
@@ -174,7 +179,7 @@ function writeMessage(writer: ByteWriter, message: PeerMessage): void {
     case "Heartbeat":
       writer.integer(message.term);
       writer.integer(message.leaderCommit);
-      writer.byte(Number(message.promise));
+      writer.byte(PROMISES.indexOf(message.promise));
       writer.integer(message.round);
       return writer.integer(message.time);
     case "HeartbeatResponse":
@@ -233,7 +238,8 @@ function readMessage(reader: ByteReader): PeerMessage {
     }
     case WIRE_TYPE.Heartbeat: {
       const leaderCommit = reader.integer();
-      const promise = readFlag(reader);
+      const promise = PROMISES[reader.byte()];
+      check(promise !== undefined, "a promise must be 0, 1 or 2");
       const round = reader.integer();
       const time = reader.integer();
       return { type: "Heartbeat", from, to, term, leaderCommit, promise, round, time };

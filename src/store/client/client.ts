@@ -70,6 +70,7 @@ import type {
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient } from "./machines.ts";
+import type { Shortcuts } from "./machines.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
 import { KvTable, nameIn } from "./table.ts";
@@ -137,6 +138,7 @@ export class KvClient implements AsyncDisposable {
   readonly #locks: LockRequests;
   readonly #turns: Turns;
   readonly #cronJobs: CronJobs;
+  #own: Shortcuts | undefined;
 
   /**
    * Users call `connect` or `embed`. Throws `RAFT_INVALID_OPTION`.
@@ -164,9 +166,18 @@ export class KvClient implements AsyncDisposable {
     allParts.set(this, { calls, ids: this.#ids, leases });
   }
 
+  /**
+   * Lets reads use the member in this process.
+   *
+   * @internal
+   */
+  readThrough(own: Shortcuts): void {
+    this.#own = own;
+  }
+
   /** Returns the value of a key, which is `undefined` if the key does not exist. A key has 1 to 1,024 UTF-16 code units. */
   get(key: string, options?: ReadOptions): Promise<KvRead> {
-    return this.#store.get(key, fromStored, options);
+    return this.#own?.get(key, options) ?? this.#store.get(key, fromStored, options);
   }
 
   /**
@@ -329,7 +340,7 @@ export class KvClient implements AsyncDisposable {
     machine: Definition,
     options: ReadOptions = {},
   ): MachineClient<Definition> {
-    return machineClient(this.#store, this.#ids, machine, options);
+    return machineClient(this.#store, this.#ids, machine, options, this.#own);
   }
 
   /**

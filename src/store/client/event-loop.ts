@@ -11,6 +11,9 @@ import type { Clock } from "../../raft/interfaces/clock.ts";
 /** Time in milliseconds after which no further piece starts in the same turn. */
 const SLICE_MS = 20;
 
+/** Time in milliseconds for which results from memory follow each other without a turn. */
+const PASSING_MS = 2;
+
 /** Number of turns of a break. A result needs two to reach the socket, and an overdue renewal needs one. */
 const BREAK_TURNS = 3;
 
@@ -46,6 +49,8 @@ class EventLoop {
   #isOnBreak = false;
   /** Since when pieces wait for a renewal. */
   #heldSince: number | undefined;
+  /** When the first result from memory of this turn was passed. */
+  #passingSince: number | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -59,7 +64,19 @@ class EventLoop {
 
   /** Resolves with `value` when the code that waits for it may run, in the order of the calls. Without leases, returns it at once. */
   admit<Value>(value: Value): Value | Promise<Value> {
-    if (this.leases.size === 0 && this.#pieces.length === 0) return value;
+    return this.leases.size === 0 && this.#pieces.length === 0 ? value : this.#enqueue(value);
+  }
+
+  /** Like `admit`, for a result from memory. A loop of such calls would otherwise never let timers and sockets run. */
+  pass<Value>(value: Value, now: number): Promise<Value> {
+    if (this.#passingSince === undefined) {
+      this.#passingSince = now;
+      this.#clock.defer(() => (this.#passingSince = undefined));
+    }
+    return now < this.#passingSince + PASSING_MS ? Promise.resolve(value) : this.#enqueue(value);
+  }
+
+  #enqueue<Value>(value: Value): Promise<Value> {
     return new Promise((resolve) => {
       this.#pieces.push(() => resolve(value));
       if (!this.#isOnBreak) this.#clock.defer(this.#startNext);

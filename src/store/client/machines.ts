@@ -10,13 +10,26 @@ import type { Machine, MachineClient } from "../protocol/machines.ts";
 import { fromStored, orInvalid, toStored } from "../protocol/values.ts";
 import type { JobIds } from "../protocol/new-jobs.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { StoreCalls } from "./calls.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
 
-interface Call {
+export interface Call {
   readonly type: "call";
   readonly machine: string;
   readonly name: string;
   readonly arguments: readonly (StoredValue | undefined)[];
+}
+
+/** The reads that can use a member in the same process. `own-reads.ts` implements them, and `connect` does not need that file. */
+export interface Shortcuts {
+  /** See `KvClient.get`. */
+  get(key: string, options?: ReadOptions): Promise<KvRead>;
+  /** Runs a query of a machine, whose options are valid. `send` lets a member do that. */
+  query(
+    machine: Machine,
+    call: Call,
+    options: ReadOptions,
+    send: (options: ReadOptions) => Promise<CallOutcome>,
+  ): Promise<CallOutcome>;
 }
 
 /** See `KvClient.use`. */
@@ -25,6 +38,7 @@ export function machineClient<Definition extends Machine>(
   ids: JobIds,
   machine: Definition,
   options: ReadOptions,
+  own: Shortcuts | undefined,
 ): MachineClient<Definition> {
   throwIfInvalid(machineRule("the machine", machine));
   checkOptions(options, readRules);
@@ -36,8 +50,11 @@ export function machineClient<Definition extends Machine>(
     const code = result.isFull ? "RAFT_OVERLOADED" : "RAFT_INVALID_COMMAND";
     throw rejection(code, `${call.machine}.${call.name}: ${result.reason}`);
   };
-  const query = async (call: Call): Promise<CallOutcome> =>
-    (await store.ask(call, options)).answer.outcome;
+  const query = (call: Call): Promise<CallOutcome> => {
+    const send = async (rest: ReadOptions): Promise<CallOutcome> =>
+      (await store.ask(call, rest)).answer.outcome;
+    return own === undefined ? send(options) : own.query(machine, call, options, send);
+  };
   return Object.freeze(
     Object.fromEntries([
       ...Object.keys(machine.commands).map((name) => [name, methodOf(machine, name, command)]),

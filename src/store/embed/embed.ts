@@ -14,6 +14,7 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { ClientLink } from "../../raft/interfaces/transport.ts";
 import { KvClient } from "../client/client.ts";
 import type { KvClientOptions } from "../client/client.ts";
+import { OwnReads } from "../client/own-reads.ts";
 import type { NodeStatus } from "../../raft/node/status.ts";
 import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
 import type { Credentials, MemberCredentials } from "../../raft/transport/authentication.ts";
@@ -25,6 +26,7 @@ import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import { ALIVE, respond } from "./respond.ts";
 import type { Answer } from "./respond.ts";
+import { withOwnChannel } from "./own-channel.ts";
 import { settingsOf } from "./options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import { Supervisor } from "./supervisor.ts";
@@ -113,7 +115,13 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
   const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
   // A program that only calls connect, or whose member has a thread, does not load the member.
   const serve = thread ? serveInThread : (await import("./serve.ts")).serve;
-  const supervisor = new Supervisor(settings, serve, logger);
+  let onClient: ((reads: OwnReads) => void) | undefined;
+  const reads = new Promise<OwnReads>((resolve) => (onClient = resolve));
+  const supervisor = new Supervisor(
+    settings,
+    (current, service) => withOwnChannel(reads, (own) => serve({ ...current, own }, service)),
+    logger,
+  );
   try {
     const note = await supervisor.started;
     const client = KvClient.connect({
@@ -122,9 +130,11 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
       timeoutMs,
       // A long election timeout means a slow network or slow machines.
       attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
+      consistency: options.consistency,
       leaseTtlMs,
       logger,
     });
+    onClient?.(new OwnReads(client));
     return withMember(client, id, supervisor, async (changes) => {
       if (link !== tcpLink) throwIfInvalid([OWN_LINK]);
       security.update(changes, id);

@@ -15,6 +15,10 @@ import { fileStorage } from "../../raft/storage/file-storage.ts";
 import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
 import { assertNotHalfReplaced, STATE } from "./data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
+import { boardOf } from "./own-channel.ts";
+import type { OwnChannel } from "./own-channel.ts";
+import { serveOwnClient } from "../member/own-client.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
 import { levelTables } from "../../raft/tables/index.ts";
 import type { KvStore, KvStoreOptions } from "../member/index.ts";
 
@@ -29,6 +33,8 @@ export interface MemberSettings {
   readonly commandTimeoutMs: number | undefined;
   readonly watchHistoryBytes: number | undefined;
   readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
+  /** The way to the client of `embed`. */
+  readonly own?: OwnChannel | undefined;
 }
 
 /** A running member of the store. */
@@ -81,6 +87,9 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   });
   const place = typeof data === "string" ? `, data in ${data}` : "";
   logger.info(`listens on ${host.listen ?? options.address}${place}`);
+  const { own } = settings;
+  if (own !== undefined)
+    serveOwnClient(member, systemClock, boardOf(own.memory, "member"), own.port);
   host.onStarted(member);
 
   void stopping.then(() => member.stop());

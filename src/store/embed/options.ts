@@ -38,7 +38,7 @@ export interface EmbedOptions
     Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
     Pick<KvStoreOptions, "commandTimeoutMs" | "watchHistoryBytes">,
     TcpTransportOptions,
-    Pick<KvClientOptions, "timeoutMs" | "leaseTtlMs"> {
+    Pick<KvClientOptions, "timeoutMs" | "consistency" | "leaseTtlMs"> {
   /** The folder for the data of the member. Default: `QUORATE_DATA`, or else `quorate-data` in the working directory. */
   readonly data?: string | undefined;
   /**
@@ -119,6 +119,7 @@ const rules: Rules<keyof EmbedOptions> = {
   quotaBytes: anything,
   reserveBytes: anything,
   timeoutMs: anything,
+  consistency: anything,
   leaseTtlMs: anything,
   storage: hasMethods("open"),
   transport: hasMethods("start"),

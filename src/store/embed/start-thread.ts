@@ -59,7 +59,7 @@ export async function serveInThread(settings: Settings, service: Service): Promi
   const thread = new Worker(BOOTSTRAP, {
     eval: true,
     workerData: data,
-    transferList: [port2],
+    transferList: settings.own === undefined ? [port2] : [port2, settings.own.port],
     name: "quorate",
   });
   const order = (message: Order): void => port.postMessage(message, []);

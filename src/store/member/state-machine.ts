@@ -52,7 +52,14 @@ import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
-import type { MachineAnswer, MachineQuery, PackedGet, PackedValue } from "../protocol/queries.ts";
+import type {
+  MachineAnswer,
+  MachineQuery,
+  OwnGet,
+  OwnGetAnswer,
+  PackedGet,
+  PackedValue,
+} from "../protocol/queries.ts";
 import { INVALID, LOST, OK } from "../protocol/results.ts";
 import type { KvOperationResult } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
@@ -100,9 +107,10 @@ export interface VisitQuery {
   readonly visit: (keys: Keys, views: Views) => Promise<MachineAnswer | Wait> | void;
 }
 
-export type StoreQuery = Exclude<MachineQuery, { readonly type: "call" }> | PackedGet | VisitQuery;
+export type StoreQuery =
+  Exclude<MachineQuery, { readonly type: "call" }> | PackedGet | OwnGet | VisitQuery;
 
-type StoreAnswer = MachineAnswer | (PackedValue & { readonly type?: undefined });
+type StoreAnswer = MachineAnswer | OwnGetAnswer | (PackedValue & { readonly type?: undefined });
 
 interface MachineOptions {
   /** The highest format version that this build supports. */
@@ -312,6 +320,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     switch (query.type) {
       case "get": {
         const found = this.#keys.get(query.key);
+        if ("isOwn" in query) return { type: "get", found, expires: this.#expiries.has(query.key) };
         if (!("isPacked" in query)) return { type: "get", found };
         return found === undefined ? [] : [found.value, found.index];
       }

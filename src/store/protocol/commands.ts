@@ -31,7 +31,7 @@ import { MAX_PACKED_CALLS } from "../../raft/protocol/sessions.ts";
 import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
 import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { jobOperations } from "./job-operations.ts";
+import { isJobOperation, jobOperations } from "./job-operations.ts";
 import { jobCommands, writesOf } from "./jobs.ts";
 import { keyOperations } from "./keys.ts";
 import { leaseCommands } from "./leases.ts";
@@ -335,6 +335,15 @@ export function keysAndWritesIn(given: KvCommand): readonly KeyItem[] {
   if (given.type === "effects") return [...given.reads, ...given.operations];
   const hasLease = "lease" in given && typeof given.lease === "object";
   return hasLease ? [given as KeyItem] : operationsIn(given);
+}
+
+/** Returns all keys that a command can change, except those that expire. */
+export function keysWrittenBy(given: KvCommand): readonly string[] {
+  if (given.type === "pack") return given.puts.map(({ key }) => key);
+  const all = Object.hasOwn(keyOperations, given.type) ? [given] : operationsIn(given);
+  return (all as readonly TransactionOperation[]).flatMap((each) =>
+    each.type === "get" || isJobOperation(each) ? [] : each.key,
+  );
 }
 
 /** Returns the leases that these operations give to keys. */

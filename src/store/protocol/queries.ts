@@ -52,6 +52,17 @@ export interface PackedGet {
   readonly isPacked: true;
 }
 
+/** A read of a key for the client in the member's process. Other clients cannot send it. */
+export interface OwnGet {
+  readonly type: "get";
+  readonly key: string;
+  readonly isOwn: true;
+}
+
+export type OwnGetAnswer = Extract<KvAnswer, { readonly type: "get" }> & {
+  readonly expires: boolean;
+};
+
 /** Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while it waits. Throws `RAFT_INVALID_COMMAND`. */
 export function unpackQuery(packed: unknown): MachineQuery | PackedGet {
   if (typeof packed === "string")

@@ -181,6 +181,11 @@ export class Expiries {
     this.wallTime.load();
   }
 
+  /** Returns whether a key has a lifetime or a lease. */
+  has(key: string): boolean {
+    return this.#total > 0 && this.#expiries.get(key) !== undefined;
+  }
+
   /** Returns whether the lifetime of a key is over at this time of the wall clock. */
   isOverdue(key: string, wallTime: number): boolean {
     return wallTime >= (this.#expiries.get(key)?.end ?? Infinity);

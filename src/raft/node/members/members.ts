@@ -14,6 +14,7 @@ import {
 } from "../../core/membership.ts";
 import type { Obstacle } from "../../core/change.ts";
 import type { Configurations } from "../../core/membership.ts";
+import type { Message } from "../../core/message.ts";
 import type { Leadership, RaftState } from "../../core/state.ts";
 import type { PeerStatus } from "../../core/status.ts";
 import type { Configuration, Member, MembershipChange, NodeId } from "../../core/types.ts";
@@ -114,6 +115,14 @@ export class Members {
   /** Returns what a member has last said about itself, if anything. */
   introductionOf(id: NodeId): PeerIdentity | undefined {
     return this.#announced.get(id)?.peer;
+  }
+
+  /** Returns a message of the core in a form that its receiver understands, or `undefined` if there is none. */
+  forReceiver(message: Message): Message | undefined {
+    const isShort = message.type === "Heartbeat" && message.promise === "short";
+    if (!isShort && message.type !== "LeaseRequest") return message;
+    if ((this.introductionOf(message.to)?.revision ?? 1) >= 2) return message;
+    return isShort ? { ...message, promise: true } : undefined;
   }
 
   /** Returns the address that a member has announced last, if any. */

@@ -1,0 +1,172 @@
+/** The way from a client to the member in its process, and the values that the client keeps of it (`protocol/board.ts`). */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import { onAbort } from "../../raft/util/scope.ts";
+import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/board.ts";
+import { lengthOf } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+
+/** Maximum size of the kept values, with their keys and `ENTRY_LENGTH` for each. */
+const MAX_KEPT_LENGTH = 16 * 2 ** 20;
+const ENTRY_LENGTH = 160;
+
+/** Maximum number of unanswered requests. With `MAX_OWN_LENGTH`, their values have at most 64 MiB. */
+const MAX_UNANSWERED = 1024;
+
+/** Time in milliseconds for which the member keeps a read lease after a read has wanted it. */
+const WANTED_MS = 1000;
+
+/** A value that the member has sent. */
+export interface Found {
+  /** The log index at which it was read. */
+  readonly index: LogIndex;
+  readonly value: StoredValue | undefined;
+  readonly modifiedIndex: LogIndex | undefined;
+  readonly expires: boolean;
+  readonly slot: number;
+}
+
+interface Asked {
+  readonly key: string;
+  readonly deadline: number;
+  readonly resolve: (found: Found | undefined) => void;
+}
+
+/** One start of the member. */
+export class OwnMember {
+  /** The cluster of the member, according to its last message. */
+  clusterUid = "";
+  readonly board: Board;
+  readonly #clock: Clock;
+  readonly #port: Port<readonly OwnRequest[], OwnAnswers>;
+  readonly #patienceMs: number;
+  readonly #timer: DeadlineTimer;
+  /** The requests for which a call waits, oldest first. */
+  readonly #asked = new Map<number, Asked>();
+  #unsent: OwnRequest[] = [];
+  #lastId = 0;
+  #unanswered = 0;
+  /** Whether the member has not started yet, or owes answers for which no call waits any more. */
+  #isLate = true;
+  #isClosed = false;
+  #wantedAt = -Infinity;
+  // When the recent values have filled their half of the room, they replace the former ones.
+  #recent = new Map<string, Found>();
+  #former = new Map<string, Found>();
+  #recentLength = 0;
+
+  /** A call waits `patienceMs` for the member, which may be catching up or cut off. */
+  constructor(
+    clock: Clock,
+    board: Board,
+    port: Port<readonly OwnRequest[], OwnAnswers>,
+    patienceMs: number,
+  ) {
+    this.board = board;
+    this.#clock = clock;
+    this.#port = port;
+    this.#patienceMs = patienceMs;
+    this.#timer = new DeadlineTimer(clock, () => this.#onTimer());
+    port.on("message", (message) => this.#onAnswers(message));
+  }
+
+  /** Returns whether the member holds a read lease, and lets it ask for one. */
+  hasLease(now: number): boolean {
+    if (now >= this.#wantedAt + WANTED_MS / 10) {
+      this.#wantedAt = now;
+      this.board.want(now + WANTED_MS);
+    }
+    return !this.#isClosed && this.board.hasLease(now);
+  }
+
+  /** Returns whether the value was current when `hasLease` last returned true. */
+  isCurrent({ expires, slot, index }: Found): boolean {
+    return !expires && this.board.isUnchanged(slot, index);
+  }
+
+  /** Returns the kept value of a key, which may be out of date. */
+  kept(key: string): Found | undefined {
+    const recent = this.#recent.get(key);
+    if (recent !== undefined) return recent;
+    const former = this.#former.get(key);
+    if (former !== undefined) this.keep(key, former);
+    return former;
+  }
+
+  keep(key: string, found: Found): void {
+    // Such a value is never used. Its entry only says that it is of no use to load it.
+    const value = found.expires ? undefined : found.value;
+    const length = ENTRY_LENGTH + key.length + (value === undefined ? 0 : lengthOf(value));
+    this.#recentLength += length;
+    if (2 * this.#recentLength > MAX_KEPT_LENGTH) {
+      this.#former = this.#recent;
+      this.#recent = new Map();
+      this.#recentLength = length;
+    }
+    // A key that was cut out of a long text would keep all of that text in memory.
+    this.#recent.set(Buffer.from(key).toString(), found.expires ? { ...found, value } : found);
+  }
+
+  /** Reads a valid key. Resolves with `undefined` if the member gives no value in time, or if `signal` aborts. */
+  ask(
+    key: string,
+    consistency: OwnRequest[2],
+    callDeadline: number,
+    signal: AbortSignal | undefined,
+  ): Promise<Found | undefined> | undefined {
+    const deadline = this.#clock.now() + this.#patienceMs;
+    const isAvailable = !this.#isLate && !this.#isClosed && this.#unanswered < MAX_UNANSWERED;
+    // The call must have time left for another way.
+    if (!isAvailable || deadline + this.#patienceMs > callDeadline) return undefined;
+    const id = (this.#lastId += 1);
+    this.#unanswered += 1;
+    this.#timer.setFor(deadline);
+    if (this.#unsent.push([id, key, consistency]) === 1)
+      this.#clock.soon(() => this.#port.postMessage(this.#unsent.splice(0), []));
+    return new Promise((resolve) => {
+      const ignore = signal && onAbort(signal, () => resolve(undefined));
+      const end = (found: Found | undefined): void => {
+        ignore?.();
+        resolve(found);
+      };
+      this.#asked.set(id, { key, deadline, resolve: end });
+    });
+  }
+
+  /** Must be called when the member has ended, before another one can start with its data. That one does not know this board. */
+  close(): void {
+    this.#isClosed = true;
+    this.#timer.cancel();
+    this.#giveUp();
+  }
+
+  #onAnswers({ clusterUid, answers }: OwnAnswers): void {
+    this.clusterUid = clusterUid;
+    this.#unanswered -= answers.length;
+    this.#isLate &&= this.#unanswered > 0;
+    for (const [id, value] of answers) {
+      const asked = this.#asked.get(id);
+      this.#asked.delete(id);
+      asked?.resolve(value && this.#foundFrom(asked.key, value));
+    }
+  }
+
+  #foundFrom(key: string, [index, value, modifiedIndex, expires]: OwnValue): Found {
+    return { index, value, modifiedIndex, expires, slot: this.board.slotOf(key) };
+  }
+
+  #onTimer(): void {
+    const [oldest] = this.#asked.values();
+    if (oldest === undefined) return;
+    if (this.#clock.now() < oldest.deadline) this.#timer.setFor(oldest.deadline);
+    else this.#giveUp();
+  }
+
+  #giveUp(): void {
+    this.#isLate = true;
+    for (const { resolve } of this.#asked.values()) resolve(undefined);
+    this.#asked.clear();
+  }
+}

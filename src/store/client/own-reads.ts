@@ -1,0 +1,235 @@
+/**
+ * The reads of a client that has a member in its process. Each takes the shortest way that its consistency allows:
+ *
+ * 1. With a read lease, a kept value that is still current needs no message at all. A query of a machine then runs in the caller's thread.
+ * 2. Otherwise the own member reads the key, after one round trip to the leader if it needs one.
+ * 3. If that fails or takes long, the read goes the way of any other client. So only that way has errors.
+ */
+
+import { readRules } from "../../raft/client/calls.ts";
+import type { Calls } from "../../raft/client/calls.ts";
+import type { ReadOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import { validateOptions } from "../../raft/util/check-options.ts";
+import { isPromise } from "../../raft/util/promises.ts";
+import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/board.ts";
+import type { CallOutcome } from "../protocol/machine-calls.ts";
+import { keyIn, prefixOfTable } from "../protocol/machines.ts";
+import type { Machine, QueryTable } from "../protocol/machines.ts";
+import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
+import { partsOf } from "./client.ts";
+import type { KvClient } from "./client.ts";
+import { loopOf } from "./event-loop.ts";
+import type { Call, Shortcuts } from "./machines.ts";
+import { OwnMember } from "./own-member.ts";
+import type { Found } from "./own-member.ts";
+
+/** Maximum number of keys that one call of a query loads. The next call can load more of them. */
+const MAX_LOADS = 8;
+
+/** A query with more reads, or with longer arguments, runs on a member. It could exceed the limits that members enforce. */
+const MAX_READS = 64;
+const MAX_ARGUMENTS_LENGTH = 4096;
+
+/** Ends a query that cannot go on in this thread. */
+const INTERRUPTED = new Error("this query is interrupted, and runs again");
+
+const NO_OPTIONS: ReadOptions = {};
+
+/** The result of running a query in this thread: its outcome, a key that it lacks, or `undefined` if a member must run it. */
+type Run = CallOutcome | string | undefined;
+
+export class OwnReads implements Shortcuts {
+  readonly #calls: Calls;
+  readonly #store: StoreCalls;
+  readonly #clock: Clock;
+  readonly #loop: ReturnType<typeof loopOf>;
+  /** The queries that have returned a promise. */
+  readonly #asynchronous = new WeakSet<object>();
+  #member: OwnMember | undefined;
+
+  /** Takes over the reads of this client. */
+  constructor(client: KvClient) {
+    const { calls, leases } = partsOf(client);
+    this.#calls = calls;
+    this.#store = leases.calls;
+    this.#clock = calls.settings.clock;
+    this.#loop = loopOf(this.#clock);
+    client.readThrough(this);
+  }
+
+  /** Uses one start of the member. Returns a function that must be called when it has ended; see `OwnMember.close`. */
+  attach(board: Board, port: Port<readonly OwnRequest[], OwnAnswers>): () => void {
+    const patienceMs = this.#calls.settings.attemptTimeoutMs / 4;
+    const member = new OwnMember(this.#clock, board, port, patienceMs);
+    this.#member = member;
+    return () => {
+      if (this.#member === member) this.#member = undefined;
+      member.close();
+    };
+  }
+
+  get(key: string, options: ReadOptions = NO_OPTIONS): Promise<KvRead> {
+    const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
+    const member = isValid ? this.#memberFor(options) : undefined;
+    const consistency = member && (options.consistency ?? this.#calls.settings.consistency);
+    if (member === undefined || consistency === "local")
+      return this.#store.get(key, fromStored, options);
+    const now = this.#clock.now();
+    const isLease = consistency === "lease";
+    if (isLease && member.hasLease(now)) {
+      const { committed } = member.board;
+      const kept = member.kept(key);
+      if (kept !== undefined && member.isCurrent(kept))
+        return this.#loop.pass(readFrom(kept, committed), now);
+    }
+    if (!isKey(key)) return this.#store.get(key, fromStored, options);
+    return this.#ask(member, key, isLease, options, this.#deadlineOf(options, now));
+  }
+
+  query(
+    machine: Machine,
+    call: Call,
+    options: ReadOptions,
+    send: (options: ReadOptions) => Promise<CallOutcome>,
+  ): Promise<CallOutcome> {
+    const { consistency = this.#calls.settings.consistency } = options;
+    const member = consistency === "lease" ? this.#memberFor(options) : undefined;
+    if (member === undefined) return send(options);
+    const now = this.#clock.now();
+    const first = this.#run(member, machine, call, now);
+    if (typeof first === "object") return this.#loop.pass(first, now);
+    if (first === undefined) return send(options);
+    const deadline = this.#deadlineOf(options, now);
+    return (async () => {
+      let run: Run = first;
+      for (let loads = 0; typeof run === "string" && loads < MAX_LOADS; loads += 1) {
+        const found: Found | undefined = await this.#load(member, run, deadline, options);
+        run = found && this.#run(member, machine, call, this.#clock.now());
+      }
+      return typeof run === "object" ? this.#loop.admit(run) : send(this.#rest(options, deadline));
+    })();
+  }
+
+  /** Returns the member, unless the call must fail, or the client uses another cluster. */
+  #memberFor({ signal }: ReadOptions): OwnMember | undefined {
+    const { cluster, closing } = this.#calls;
+    const member = this.#member;
+    if (closing.aborted || signal?.aborted === true || cluster.rollback !== undefined)
+      return undefined;
+    const uid = member?.clusterUid ?? "";
+    return uid === "" || cluster.uid === "" || cluster.uid === uid ? member : undefined;
+  }
+
+  async #ask(
+    member: OwnMember,
+    key: string,
+    isLease: boolean,
+    options: ReadOptions,
+    deadline: number,
+  ): Promise<KvRead> {
+    let found = isLease ? await this.#load(member, key, deadline, options) : undefined;
+    if (found === undefined) {
+      found = await member.ask(key, isLease ? "lease" : "linearizable", deadline, options.signal);
+      if (isLease && found !== undefined) member.keep(key, found);
+    }
+    if (found !== undefined && this.#memberFor(options) === member)
+      return await this.#loop.admit(readFrom(found, 0));
+    return await this.#store.get(key, fromStored, this.#rest(options, deadline));
+  }
+
+  /** Resolves with the current value of a key, if the member can tell it without the leader. The value is kept. */
+  async #load(
+    member: OwnMember,
+    key: string,
+    deadline: number,
+    { signal }: ReadOptions,
+  ): Promise<Found | undefined> {
+    const { board } = member;
+    const isLikely =
+      member.hasLease(this.#clock.now()) &&
+      member.kept(key)?.expires !== true &&
+      board.isUnchanged(board.slotOf(key), board.committed);
+    const found = isLikely ? await member.ask(key, "local", deadline, signal) : undefined;
+    if (found === undefined) return undefined;
+    member.keep(key, found);
+    return member.hasLease(this.#clock.now()) && member.isCurrent(found) ? found : undefined;
+  }
+
+  /** Marks only rise, and each is checked after the lease. So all values were current at that one moment. */
+  #run(member: OwnMember, machine: Machine, call: Call, now: number): Run {
+    const query = machine.queries[call.name];
+    if (query === undefined || this.#asynchronous.has(query) || !areShort(call.arguments))
+      return undefined;
+    if (!member.hasLease(now)) return undefined;
+    let readsLeft = MAX_READS;
+    // The query can catch the interruption.
+    let end: { readonly run: Run } | undefined;
+    const interrupt = (run?: string): never => {
+      end ??= { run };
+      throw INTERRUPTED;
+    };
+    const read = (key: string): StoredValue | undefined => {
+      if (end !== undefined || (readsLeft -= 1) < 0) return interrupt();
+      const kept = member.kept(key);
+      return kept !== undefined && member.isCurrent(kept) ? kept.value : interrupt(key);
+    };
+    const context: Record<string, QueryTable<unknown>> = {};
+    for (const name of Object.keys(machine.tables))
+      context[name] = tableOf(prefixOfTable(machine, name), read, interrupt);
+    try {
+      const result = query(context as never, ...(call.arguments.map(dataOf) as never[]));
+      if (isPromise(result)) {
+        this.#asynchronous.add(query);
+        // It has no further reads, so it may fail.
+        result.then(undefined, () => undefined);
+        end = { run: undefined };
+      }
+      end ??= {
+        run: { type: "returned", value: result === undefined ? result : toStored(result) },
+      };
+    } catch {
+      // The member reports the error in the usual form, and logs a bug.
+      end ??= { run: undefined };
+    }
+    return end.run;
+  }
+
+  #deadlineOf({ timeoutMs = this.#calls.settings.timeoutMs }: ReadOptions, now: number): number {
+    return now + timeoutMs;
+  }
+
+  /** Returns the options with the time that the call has left. */
+  #rest(options: ReadOptions, deadline: number): ReadOptions {
+    return { ...options, timeoutMs: Math.max(1, Math.ceil(deadline - this.#clock.now())) };
+  }
+}
+
+function readFrom({ index, value, modifiedIndex }: Found, unchangedUpTo: LogIndex): KvRead {
+  return { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
+}
+
+function dataOf(value: StoredValue | undefined): KvRead["value"] {
+  return value === undefined ? undefined : fromStored(value);
+}
+
+function areShort(values: Call["arguments"]): boolean {
+  let length = 0;
+  for (const value of values) length += 8 + (value === undefined ? 0 : lengthOf(value));
+  return length <= MAX_ARGUMENTS_LENGTH;
+}
+
+function tableOf(
+  prefix: string,
+  read: (key: string) => StoredValue | undefined,
+  interrupt: () => never,
+): QueryTable<unknown> {
+  return {
+    get: (key) => dataOf(read(keyIn(prefix, key))),
+    has: (key) => read(keyIn(prefix, key)) !== undefined,
+    range: () => interrupt(),
+  };
+}

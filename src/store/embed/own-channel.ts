@@ -1,0 +1,44 @@
+/** Connects each start of an embedded member with the client in its process (`protocol/board.ts`). */
+
+import { MessageChannel } from "node:worker_threads";
+import type { MessagePort } from "node:worker_threads";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { OwnReads } from "../client/own-reads.ts";
+import { Board, BOARD_BYTES } from "../protocol/board.ts";
+
+/** The ends that the member gets. */
+export interface OwnChannel {
+  readonly memory: SharedArrayBuffer;
+  readonly port: MessagePort;
+}
+
+/** Runs one start of the member. `reads` resolves when the client exists, which is after the first start. */
+export async function withOwnChannel(
+  reads: Promise<OwnReads>,
+  run: (channel: OwnChannel) => Promise<void>,
+): Promise<void> {
+  const memory = new SharedArrayBuffer(BOARD_BYTES);
+  const { port1, port2 } = new MessageChannel();
+  let detach: (() => void) | undefined;
+  let hasEnded = false;
+  void reads.then((client) => {
+    if (!hasEnded) detach = client.attach(boardOf(memory, "client"), port1);
+  });
+  try {
+    await run({ memory, port: port2 });
+  } finally {
+    hasEnded = true;
+    detach?.();
+    port1.close();
+  }
+}
+
+/**
+ * Returns the view of this thread. `systemClock` can have another origin in each thread, but `hrtime` is the same in all of them. If the
+ * thread pauses between the two calls, the error makes a lease shorter.
+ */
+export function boardOf(memory: SharedArrayBuffer, side: "client" | "member"): Board {
+  const before = systemClock.now();
+  const shared = Number(process.hrtime.bigint() / 1000n) / 1000;
+  return new Board(memory, shared - (side === "client" ? before : systemClock.now()));
+}

@@ -1,0 +1,74 @@
+/** Serves the client in the process of an embedded member: answers its reads of keys, and keeps the board up to date. */
+
+import type { Entry } from "../../raft/core/types.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import type { CompletionHandler } from "../../raft/interfaces/results.ts";
+import { clusterUidOf } from "../../raft/node/members/members.ts";
+import type { RaftNode } from "../../raft/node/node.ts";
+import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import { MAX_OWN_LENGTH } from "../protocol/board.ts";
+import type { Board, OwnAnswers, OwnRequest, Port } from "../protocol/board.ts";
+import { decodeCommand, FORMAT_VERSION, keysWrittenBy } from "../protocol/commands.ts";
+import type { OwnGet, OwnGetAnswer } from "../protocol/queries.ts";
+import { copyOf, lengthOf } from "../protocol/values.ts";
+
+type OwnHost = Pick<RaftNode, "setLeaseHolder" | "state" | "submitRead">;
+
+/** The member must run the store. */
+export function serveOwnClient(
+  member: OwnHost,
+  clock: Clock,
+  board: Board,
+  port: Port<OwnAnswers, readonly OwnRequest[]>,
+): void {
+  keepBoard(member, board);
+  const answers: OwnAnswers["answers"][number][] = [];
+  const send = (): void =>
+    port.postMessage({ clusterUid: clusterUidOf(member.state), answers: answers.splice(0) }, []);
+  const answer = (...given: OwnAnswers["answers"][number]): void => {
+    if (answers.push(given) === 1) clock.soon(send);
+  };
+  const handler: CompletionHandler<unknown> = {
+    completed(id, index, result) {
+      const { found, expires } = result as OwnGetAnswer;
+      if (found !== undefined && lengthOf(found.value) > MAX_OWN_LENGTH) return answer(id);
+      // The port would copy the whole buffer of which the bytes are a part.
+      answer(id, [index, found && copyOf(found.value), found?.index, expires]);
+    },
+    failed: (id) => answer(id),
+  };
+  port.on("message", (requests) => {
+    for (const [id, key, consistency] of requests) {
+      const query: OwnGet = { type: "get", key, isOwn: true };
+      member.submitRead(query, handler, id, consistency);
+    }
+  });
+  send();
+}
+
+function keepBoard(member: OwnHost, board: Board): void {
+  board.markAll(member.state.log.lastIndex);
+  member.setLeaseHolder({
+    isReading: (now) => board.isWanted(now),
+    onTurn({ commitIndex, lastApplied, log, now, readLease }, write) {
+      const snapshotIndex = write?.snapshot?.lastIncluded.index ?? 0;
+      // A snapshot of the leader stands for entries that this member never sees.
+      if (snapshotIndex > lastApplied) board.markAll(snapshotIndex);
+      const entries = write?.entries ?? [];
+      // Decoding takes time, so it is left out while the client makes no use of it.
+      if (board.isWanted(now)) for (const entry of entries) mark(board, entry);
+      else board.markAll(entries.at(-1)?.index ?? 0);
+      board.post(Math.min(commitIndex, log.durableIndex), readLease.until);
+    },
+    onInvalid: (index) => board.markAll(index + 1),
+  });
+}
+
+function mark(board: Board, entry: Entry): void {
+  const wrapped = entry.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
+  if (wrapped === undefined || !("payload" in wrapped)) return;
+  const command = decodeCommand(wrapped.payload, FORMAT_VERSION);
+  // It can be valid all the same, because format version 1 is less strict.
+  if (command === undefined) return board.markAll(entry.index);
+  for (const key of keysWrittenBy(command)) board.mark(key, entry.index);
+}

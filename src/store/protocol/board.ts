@@ -1,0 +1,121 @@
+/**
+ * The memory and the messages that an embedded member shares with the client in its process. With them, the client can tell without any
+ * message that a value which it has read before is still current (see docs/architecture.md).
+ *
+ * The member posts the end of its read lease on the board. It also marks each key that a new entry of its log may change, before it
+ * acknowledges that entry. While the lease lasts, no other entry is committed. So a value is current if its key has no later mark.
+ */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { StoredValue } from "./values.ts";
+
+/** One end of a channel between two threads, like a `MessagePort`. Messages arrive in order, and later than the call. */
+export interface Port<Sent, Received> {
+  postMessage(message: Sent, transfer: []): void;
+  on(event: "message", listener: (message: Received) => void): unknown;
+}
+
+/** A read of one key. */
+export type OwnRequest = readonly [
+  id: number,
+  key: string,
+  consistency: "linearizable" | "lease" | "local",
+];
+
+/** The value of a key at a log index. `expires`: it has a lifetime or a lease, so an entry can end it without a mark. */
+export type OwnValue = readonly [
+  index: LogIndex,
+  value: StoredValue | undefined,
+  modifiedIndex: LogIndex | undefined,
+  expires: boolean,
+];
+
+/** Each request gets one answer. It has no value if the client must ask another way. The first message has no answers. */
+export interface OwnAnswers {
+  readonly clusterUid: string;
+  readonly answers: readonly (readonly [id: number, found?: OwnValue])[];
+}
+
+/** Longer values do not pass the port, which has no limit of its own. */
+export const MAX_OWN_LENGTH: number = 64 * 1024;
+
+// The positions of the words. The marks follow.
+const LEASE_END = 0;
+const WANTED_UNTIL = 1;
+const COMMITTED = 2;
+/** This counts as the mark of all keys. */
+const FLOOR = 3;
+const FIRST_MARK = 4;
+
+/** The size of the memory for real members. Keys with the same hash share a mark, which only costs a read. */
+export const BOARD_BYTES: number = BigInt64Array.BYTES_PER_ELEMENT * (FIRST_MARK + 2 ** 17);
+
+/** One thread's view of the shared memory. Each word has one writer, and never decreases. */
+export class Board {
+  readonly #words: BigInt64Array;
+  readonly #shiftMs: number;
+
+  /** `shiftMs` converts the time of this thread's clock to one that both threads share. That time must be above 0. */
+  constructor(memory: ArrayBufferLike, shiftMs: number) {
+    this.#words = new BigInt64Array(memory);
+    this.#shiftMs = shiftMs;
+  }
+
+  /** Returns the position of a key's mark (FNV-1a). */
+  slotOf(key: string): number {
+    let hash = 0x811c9dc5;
+    for (let at = 0; at < key.length; at += 1)
+      hash = Math.imul(hash ^ key.charCodeAt(at), 0x01000193);
+    return FIRST_MARK + (((hash ^ (hash >>> 15)) >>> 0) % (this.#words.length - FIRST_MARK));
+  }
+
+  // For the client.
+
+  want(until: number): void {
+    this.#raise(WANTED_UNTIL, until + this.#shiftMs);
+  }
+
+  /** Call it before `isUnchanged`: the other order would miss an entry that is marked in between. */
+  hasLease(now: number): boolean {
+    return now + this.#shiftMs < this.#load(LEASE_END);
+  }
+
+  /** A log index that is committed. The entries up to it have their marks. */
+  get committed(): LogIndex {
+    return this.#load(COMMITTED);
+  }
+
+  /** Returns whether no entry after `index` changes the keys of this slot, unless they expire. */
+  isUnchanged(slot: number, index: LogIndex): boolean {
+    return this.#load(slot) <= index && this.#load(FLOOR) <= index;
+  }
+
+  // For the member.
+
+  isWanted(now: number): boolean {
+    return now + this.#shiftMs < this.#load(WANTED_UNTIL);
+  }
+
+  mark(key: string, index: LogIndex): void {
+    this.#raise(this.slotOf(key), index);
+  }
+
+  markAll(index: LogIndex): void {
+    this.#raise(FLOOR, index);
+  }
+
+  /** Call it after the marks. */
+  post(committed: LogIndex, leaseEnd: number): void {
+    this.#raise(COMMITTED, committed);
+    this.#raise(LEASE_END, leaseEnd + this.#shiftMs);
+  }
+
+  #load(at: number): number {
+    return Number(Atomics.load(this.#words, at));
+  }
+
+  #raise(at: number, value: number): void {
+    if (value < this.#load(at) + 1) return;
+    Atomics.store(this.#words, at, BigInt(Math.floor(Math.min(value, Number.MAX_SAFE_INTEGER))));
+  }
+}
