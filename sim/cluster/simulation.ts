@@ -6,6 +6,7 @@
 import { allowsLeases } from "../schedule/leases.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { hasLease } from "../../src/raft/core/lease.ts";
+import { termAt } from "../../src/raft/core/log.ts";
 import type { RaftState } from "../../src/raft/core/state.ts";
 import type { NodeId } from "../../src/raft/core/types.ts";
 import type { Application, Workload } from "./application.ts";
@@ -86,6 +87,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
       onTrigger: (event, slot) => this.nemesis.on(event, slot),
       isCommittedAt: (slot, index) => (this.processes[slot]?.node?.state.commitIndex ?? 0) >= index,
       leaseBefore: (term) => (hasLeases ? this.#leaseBefore(term) : undefined),
+      holderWithout: (index, term) => (hasLeases ? this.#holderWithout(index, term) : undefined),
     });
     this.safety.ghost.isCrowded = schedule.inbox !== undefined;
     this.workload = application.workload({
@@ -196,6 +198,17 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
     const holder = this.processes.find(({ isForeign, node, incarnation }) => {
       if (isForeign || node === undefined || node.state.currentTerm >= term) return false;
       return hasLease(node.state, incarnation?.clock.now() ?? 0);
+    });
+    return holder?.node?.state.options.id;
+  }
+
+  /** A leader commits only an entry of its own term. */
+  #holderWithout(index: number, term: number): string | undefined {
+    const holder = this.processes.find(({ isForeign, node, incarnation }) => {
+      if (isForeign || node === undefined) return false;
+      const { log, readLease } = node.state;
+      const isStored = log.durableIndex >= index && (termAt(log, index) ?? term) === term;
+      return !isStored && (incarnation?.clock.now() ?? 0) < readLease.until;
     });
     return holder?.node?.state.options.id;
   }

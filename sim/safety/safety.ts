@@ -22,6 +22,8 @@ export interface SafetyHooks {
   readonly isCommittedAt: (slot: number, index: number) => boolean;
   /** Returns the id of a leader of a lower term than `term` that holds a lease, if there is one. */
   readonly leaseBefore: (term: number) => string | undefined;
+  /** Returns the id of a member that holds a read lease and has not stored the entry at `index`, if there is one. */
+  readonly holderWithout?: (index: number, term: number) => string | undefined;
 }
 
 interface SeenSnapshot {
@@ -156,6 +158,9 @@ export class Safety {
           const text = `${view.id} has committed entry ${index} in term ${term}, but ${holder} still holds a lease of an earlier term`;
           this.report("S20", text, node);
         }
+        const reader = role === "leader" ? this.#hooks.holderWithout?.(index, term) : undefined;
+        if (reader !== undefined)
+          this.report("S59", `${reader} holds a read lease, but lacks entry ${index}`, node);
         recorder.emit({ type: "commit", node, index, term });
         this.#hooks.onTrigger("commits", node);
         for (const event of eventsOfCommit(configurations, before, index))

@@ -44,8 +44,13 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
 /** Lets services read through their members, most often if they can use leases. */
 function withServices(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate services");
-  if (!rng.chance(allowsLeases(schedule) ? 600_000 : 150_000)) return schedule;
-  return { ...schedule, servicesReadEveryMs: rng.pick([30, 80, 80]) };
+  const hasLeases = allowsLeases(schedule) && schedule.raft.checkQuorum !== false;
+  if (!rng.chance(hasLeases ? 800_000 : 150_000)) return schedule;
+  // With few heartbeats per election timeout, read leases have gaps.
+  const { electionTimeoutMs = 500, heartbeatIntervalMs = 50 } = schedule.raft;
+  const oftenMs = Math.min(heartbeatIntervalMs, Math.floor(electionTimeoutMs / 7));
+  const raft = { ...schedule.raft, heartbeatIntervalMs: rng.pick([heartbeatIntervalMs, oftenMs]) };
+  return { ...schedule, raft, servicesReadEveryMs: rng.pick([30, 80, 80]) };
 }
 
 /** Replaces a few increments by hostile clients, in a third of the seeds. They start in groups with different roles. */
