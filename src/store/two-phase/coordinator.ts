@@ -162,6 +162,8 @@ class Coordinator {
   /** The sources whose `prepare` was called, and the names of those in which it has not ended. */
   readonly #used = new Map<string, TwoPhaseSource>();
   readonly #preparing = new Set<string>();
+  /** The calls of `prepare` in the sources. Each resolves when the source has answered, which can be after the transaction was given up. */
+  readonly #answers: Promise<unknown>[] = [];
   /** The first failure of a `prepare`. */
   #failure: RaftError | undefined;
   /** Replaces any other error if a source may have committed by itself. */
@@ -271,21 +273,23 @@ class Coordinator {
       const source = this.#use(name);
       let result: Awaited<Result> | undefined;
       const keepResult = async (connection: unknown) => (result = await work(connection));
-      await scope.race(
-        Promise.resolve(source.prepare(id, keepResult, scope.signal, this.#restMs(1))),
-      );
+      const answer = (async () => source.prepare(id, keepResult, scope.signal, this.#restMs(1)))();
+      this.#answers.push(answer.catch((cause: unknown) => this.#noteDoubt(name, cause)));
+      await scope.race(answer);
       this.#preparing.delete(name);
       return result as Awaited<Result>;
     } catch (cause) {
       const text = `the source ${format(name)} was not prepared: ${messageOf(cause)}`;
       this.#failure ??= notPrepared(text, cause);
-      if (isRaftError(cause, "RAFT_NOT_PREPARED") && cause.outcome === "unknown") {
-        const doubt = `${text}. Its change may be committed, but those of other sources are not`;
-        this.#doubt = new RaftError(cause.code, doubt, { outcome: "unknown", cause });
-      }
       this.#preparing.delete(name);
       throw cause;
     }
+  }
+
+  #noteDoubt(name: string, cause: unknown): void {
+    if (!isRaftError(cause, "RAFT_NOT_PREPARED") || cause.outcome !== "unknown") return;
+    const text = `the source ${format(name)} was not prepared: ${cause.message}. Its change may be committed, but those of other sources are not`;
+    this.#doubt ??= new RaftError(cause.code, text, { outcome: "unknown", cause });
   }
 
   #use(name: string): TwoPhaseSource {
@@ -327,7 +331,11 @@ class Coordinator {
     const discarding = this.#shared.records
       .discard(begun, { timeoutMs: MIN_STEP_MS })
       .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
-    await Promise.all([discarding, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
+    // A source that was interrupted may still report that it has committed.
+    const patience = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
+    const answered = Promise.race([Promise.all(this.#answers), patience.ended()]);
+    await Promise.all([discarding, answered, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
+    patience.dispose();
   }
 
   /** Returns the sources that have not confirmed the commit. */

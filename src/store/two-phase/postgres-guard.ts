@@ -1,5 +1,9 @@
-/** Keeps the function of `prepare` inside of its transaction. PostgreSQL would obey a `COMMIT`, and that cannot be undone. */
+/**
+ * Keeps the function of `prepare` inside of its transaction, and finds out if it has left it nevertheless. PostgreSQL would obey a `COMMIT`,
+ * and that cannot be undone.
+ */
 
+import type { EventEmitter } from "node:events";
 import { RaftError } from "../../raft/errors.ts";
 import { isObject } from "../../raft/util/check-options.ts";
 
@@ -10,39 +14,88 @@ const ENDS_TRANSACTION =
 const TOKEN =
   /--|\/\*|e?'|"|\$(?:[a-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[a-z_\x80-\uffff][\w$\x80-\uffff]*/gi;
 
-/**
- * Calls `work` with a view of the connection. The view sends no statement that ends the transaction, and none after such an attempt or after
- * `work` has ended. Its `release` does nothing. Rejects after such an attempt, even if `work` has caught the error.
- *
- * `hasEscapes`: whether a backslash in a text is an escape character, because `standard_conforming_strings` is off.
- */
-export async function guarded<Connection extends { query(...args: unknown[]): unknown }, Value>(
-  db: Connection,
-  work: (db: Connection) => Promise<Value>,
-  hasEscapes: boolean,
-): Promise<Value> {
-  let mayEscape = hasEscapes;
-  let refusal: RaftError | undefined;
-  let hasEnded = false;
-  const query = (...args: unknown[]): unknown => {
-    const sql = sqlIn(args[0]);
-    refusal ??= hasEnded ? tooLate() : refusalOf(sql, mayEscape);
-    mayEscape ||= /standard_conforming_strings/i.test(sql);
-    if (refusal === undefined) return db.query(...args);
-    const callback = args.at(-1);
-    return typeof callback === "function"
-      ? process.nextTick(callback, refusal)
-      : Promise.reject(refusal);
+/** The `connection` of a client of `pg`. All messages to and from the server pass it, whichever way the function has taken. */
+type Wire = EventEmitter &
+  Record<"query" | "parse" | "bind", (request: { statement?: string }) => void> & {
+    readonly parsedStatements?: Readonly<Record<string, string>>;
   };
-  const view = new Proxy(db, {
-    get: (_, key) =>
-      key === "query" ? query : key === "release" ? () => undefined : Reflect.get(db, key),
-  });
-  // An ORM wraps the refusal in an error of its own, which does not say what to do.
-  return work(view).finally(() => {
-    hasEnded = true;
-    if (refusal !== undefined) throw refusal;
-  });
+
+export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
+  /** Whether the server has reported the end of the transaction, or has got a statement that ends it. `undefined` if that cannot be seen. */
+  hasLeft: boolean | undefined;
+  readonly #db: Connection;
+  #mayEscape: boolean;
+
+  /**
+   * `mark`: a random text in the statement with which the source will prepare the transaction. If it does not, it must close the connection.
+   * `hasEscapes`: whether a backslash in a text is an escape character, because `standard_conforming_strings` is off.
+   */
+  constructor(db: Connection, mark: string, hasEscapes: boolean) {
+    this.#db = db;
+    this.#mayEscape = hasEscapes;
+    const wire: unknown = Reflect.get(db, "connection");
+    if (isObject(wire) && "parse" in wire) this.#watch(wire as unknown as Wire, mark);
+  }
+
+  /**
+   * Calls `work` with a view of the connection. The view sends no statement that ends the transaction, and none after such an attempt or after
+   * `work` has ended. Its `release` does nothing. Rejects after such an attempt, even if `work` has caught the error.
+   */
+  run<Value>(work: (db: Connection) => Promise<Value>): Promise<Value> {
+    const db = this.#db;
+    let refusal: RaftError | undefined;
+    let hasEnded = false;
+    const query = (...args: unknown[]): unknown => {
+      refusal ??= hasEnded ? tooLate() : this.#refusalOf(sqlIn(args[0]));
+      if (refusal === undefined) return db.query(...args);
+      const callback = args.at(-1);
+      return typeof callback === "function"
+        ? process.nextTick(callback, refusal)
+        : Promise.reject(refusal);
+    };
+    const view = new Proxy(db, {
+      get: (_, key) =>
+        key === "query" ? query : key === "release" ? () => undefined : Reflect.get(db, key),
+    });
+    // An ORM wraps the refusal in an error of its own, which does not say what to do.
+    return work(view).finally(() => {
+      hasEnded = true;
+      if (refusal !== undefined) throw refusal;
+    });
+  }
+
+  /**
+   * Follows the messages until the source prepares the transaction. `pg_xact_status` could not replace this: it misses what is committed after
+   * a `ROLLBACK`, and the `SELECT` for the id would keep the function from choosing the isolation level.
+   */
+  #watch(wire: Wire, mark: string): void {
+    this.hasLeft = false;
+    const onTag = ({ text }: { text: string }) => (this.hasLeft ||= text === "COMMIT");
+    const onReady = ({ status }: { status: string }) => (this.hasLeft ||= status === "I");
+    wire.on("commandComplete", onTag).on("readyForQuery", onReady);
+    const senders = { query: wire.query, parse: wire.parse, bind: wire.bind };
+    for (const name of ["query", "parse", "bind"] as const)
+      wire[name] = (request) => {
+        const sql = sqlIn(wire.parsedStatements?.[request.statement ?? ""] ?? request);
+        if (sql.includes(mark))
+          Object.assign(wire.off("commandComplete", onTag).off("readyForQuery", onReady), senders);
+        // The server runs a statement even if the connection is closed before the answer.
+        else this.hasLeft ||= this.#refusalOf(sql) !== undefined;
+        senders[name].call(wire, request);
+      };
+  }
+
+  /** If the setting may have changed, both meanings of a backslash count. */
+  #refusalOf(sql: string): RaftError | undefined {
+    const verbIn = (hasEscapes: boolean) => ENDS_TRANSACTION.exec(codeIn(sql, hasEscapes))?.[1];
+    this.#mayEscape ||= /standard_conforming_strings/i.test(sql);
+    const verb = verbIn(false) ?? (this.#mayEscape ? verbIn(true) : undefined);
+    if (verb === undefined) return undefined;
+    return new RaftError(
+      "RAFT_NOT_PREPARED",
+      `PostgreSQL has prepared nothing, because the function has tried to end the transaction with ${verb.toUpperCase()}, which was not sent. The connection is already in a transaction: do not call transaction() of an ORM, and use a savepoint to undo a part`,
+    );
+  }
 }
 
 function tooLate(): RaftError {
@@ -54,17 +107,6 @@ function tooLate(): RaftError {
 function sqlIn(query: unknown): string {
   const sql = isObject(query) ? query["text"] : query;
   return typeof sql === "string" ? sql : "";
-}
-
-/** If `mayEscape` is true, both meanings of a backslash count. */
-function refusalOf(sql: string, mayEscape: boolean): RaftError | undefined {
-  const verbIn = (hasEscapes: boolean) => ENDS_TRANSACTION.exec(codeIn(sql, hasEscapes))?.[1];
-  const verb = verbIn(false) ?? (mayEscape ? verbIn(true) : undefined);
-  if (verb === undefined) return undefined;
-  return new RaftError(
-    "RAFT_NOT_PREPARED",
-    `PostgreSQL has prepared nothing, because the function has tried to end the transaction with ${verb.toUpperCase()}, which was not sent. The connection is already in a transaction: do not call transaction() of an ORM, and use a savepoint to undo a part`,
-  );
 }
 
 /** Returns SQL without its comments and quoted texts. See "Lexical Structure" in the manual of PostgreSQL. */

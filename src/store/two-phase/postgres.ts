@@ -5,7 +5,7 @@ import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
-import { guarded } from "./postgres-guard.ts";
+import { Guard } from "./postgres-guard.ts";
 import type { TwoPhaseSource } from "./source.ts";
 
 /** The methods that `postgresSource` uses of a `PoolClient` of the package `pg`. */
@@ -55,7 +55,8 @@ const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
  *
  * `work` gets a connection with an open transaction, in which `lock_timeout`, `statement_timeout` and
  * `idle_in_transaction_session_timeout` are the remaining time. It must await its queries. A statement that would end the transaction, such as
- * `COMMIT`, is not sent, and `prepare` rejects. If `work` fails, the connection is closed.
+ * `COMMIT`, is not sent, and `prepare` rejects. If `work` gets such a statement to the server in another way, the outcome is `"unknown"`.
+ * If `work` fails, the connection is closed.
  *
  * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The source listens for the
  * event `error` of the pool, so that the loss of an idle connection does not end the process.
@@ -69,17 +70,32 @@ export function postgresSource<Connection extends PostgresConnection>(
   const { prepares, others } = permitsOf(pool);
   let listed: readonly Prepared[] = [];
   return {
-    prepare(id, work, signal, timeoutMs = Infinity) {
+    async prepare(id, work, signal, timeoutMs = Infinity) {
       const deadline = systemClock.now() + timeoutMs;
-      return withConnection(pool, prepares, signal, async (db) => {
-        const begin = beginWithin(deadline - systemClock.now());
-        const shown = await db.query(`${begin}; ${SHOW_ROLES}; SHOW standard_conforming_strings`);
-        const hasEscapes = settingIn(shown, "standard_conforming_strings") !== "on";
-        const result = await guarded(db, work, hasEscapes);
-        await restoreRoles(db, rolesIn(shown));
-        await prepareAs(db, `quorate:${id}:${randomBytes(8).toString("hex")}`);
-        return result;
-      });
+      const mark = randomBytes(8).toString("hex");
+      let guard: Guard<Connection> | undefined;
+      try {
+        return await withConnection(pool, prepares, signal, async (db) => {
+          const begin = beginWithin(deadline - systemClock.now());
+          const shown = await db.query(`${begin}; ${SHOW_ROLES}; SHOW standard_conforming_strings`);
+          guard = new Guard(db, mark, settingIn(shown, "standard_conforming_strings") !== "on");
+          const result = await guard.run(work);
+          await restoreRoles(db, rolesIn(shown));
+          const isPrepared = !guard.hasLeft && (await prepareAs(db, `quorate:${id}:${mark}`));
+          // Queries that the function has not awaited can run before that statement.
+          if (isPrepared && !guard.hasLeft) return result;
+          guard.hasLeft = true;
+          throw new Error("the transaction had already ended");
+        });
+      } catch (cause) {
+        // The connection is closed, so it sends nothing more.
+        if (guard === undefined || guard.hasLeft === false) throw cause;
+        const why = guard.hasLeft
+          ? "the function has ended the transaction itself: use only the connection that it gets"
+          : "this driver does not show whether the function has committed: use the Pool of pg";
+        const text = `${why} (${messageOf(cause)})`;
+        throw new RaftError("RAFT_NOT_PREPARED", text, { outcome: "unknown", cause });
+      }
     },
     commit: (id, signal) => withConnection(pool, others, signal, (db) => finish(db, "COMMIT", id)),
     abort: (id, signal) => withConnection(pool, others, signal, (db) => finish(db, "ROLLBACK", id)),
@@ -135,22 +151,20 @@ async function restoreRoles(db: PostgresConnection, roles: string): Promise<void
     throw new RaftError("RAFT_NOT_PREPARED", text, { cause });
   });
   // Deferred triggers run first, because they must not get the rights of the pool.
-  if (rolesIn(current) !== roles) await db.query(`SET CONSTRAINTS ALL IMMEDIATE; ${roles}`);
+  const triggers = rolesIn(current) === roles ? "" : "SET CONSTRAINTS ALL IMMEDIATE; ";
+  // The roles can look the same although they are not: SET LOCAL ROLE hides an earlier SET ROLE.
+  await db.query(triggers + roles);
 }
 
-async function prepareAs(db: PostgresConnection, gid: string): Promise<void> {
+/** Returns false if the connection is in no transaction. */
+async function prepareAs(db: PostgresConnection, gid: string): Promise<boolean> {
   const { command } = await db.query(`PREPARE TRANSACTION ${literal(gid)}`).catch((cause) => {
     if (!String(fieldOf(cause, "hint")).includes("max_prepared_transactions")) throw cause;
     const text = `${messageOf(cause)}: max_prepared_transactions of the server is too low, and its default is 0. Set it to at least max_connections, and restart PostgreSQL`;
     throw new RaftError("RAFT_NOT_PREPARED", text, { cause });
   });
   // Without a transaction, the statement succeeds with the tag ROLLBACK.
-  if (command === "PREPARE") return;
-  throw new RaftError(
-    "RAFT_NOT_PREPARED",
-    "PostgreSQL has prepared nothing, because the transaction had already ended: use only the connection that the function gets",
-    { outcome: "unknown" },
-  );
+  return command === "PREPARE";
 }
 
 async function listPrepared(db: PostgresConnection): Promise<readonly Prepared[]> {

@@ -151,19 +151,92 @@ test("two-phase rule 13: the work cannot release its connection, or use it after
   expect(await count()).toBe(0);
 });
 
-test("two-phase rule 13: the outcome is unknown if the work has found another way to commit", async () => {
-  const { pool, source } = await database();
-  let own: PoolClient | undefined;
-  pool.on("acquire", (db) => (own = db));
+/** Sends SQL past the view that the work gets. */
+const bypass = (db: PoolClient, text: string) =>
+  Reflect.apply(Client.prototype.query, db, [text]) as Promise<unknown>;
 
-  const prepared = source.prepare("a", async () => own?.query("commit"), never);
+test.each([
+  "commit",
+  "commit; begin",
+  "commit and chain",
+  "rollback; update counter set n = 1",
+  "rollback; begin; update counter set n = 1; commit; begin; select 1 / 0",
+])("two-phase rule 13: the outcome is unknown if the work gets %j past its view", async (text) => {
+  for (const then of ["returns", "throws", "hangs"]) {
+    const { source, count } = await database();
+    const stop = new AbortController();
+    const work = async (db: PoolClient) => {
+      await increment(db);
+      await bypass(db, text).catch(nothing);
+      if (then === "throws") throw new Error("sold out");
+      if (then === "hangs") await new Promise(() => stop.abort());
+    };
 
-  await expect(prepared).rejects.toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown" });
+    const error = await source.prepare("a", work, stop.signal).catch((cause: unknown) => cause);
+
+    expect(error, then).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown" });
+    expect([await source.prepared(), await count()]).toEqual([[], 1]);
+  }
+});
+
+test.each(["commit", "commit and chain"])(
+  "two-phase rule 13: the answer of the server reveals a %j that the view has overlooked",
+  async (text) => {
+    const { source, count } = await database();
+    const work = async (db: PoolClient) => {
+      await db.query("select set_config('standard_conforming' || '_strings', 'off', false)");
+      await db.query(String.raw`update counter set n = 1; select '\''; ${text}`);
+      throw new Error("sold out");
+    };
+
+    await expect(source.prepare("a", work, never)).rejects.toMatchObject({ outcome: "unknown" });
+
+    expect(await count()).toBe(1);
+  },
+);
+
+test("two-phase rule 13: a transaction that the work has begun itself is not prepared", async () => {
+  const { source } = await database();
+  const work = (db: PoolClient) => increment(db).then(() => bypass(db, "rollback and chain"));
+
+  await expect(source.prepare("a", work, never)).rejects.toThrow("had already ended");
+
+  expect(await source.prepared()).toEqual([]);
+});
+
+test("two-phase rule 13: the outcome is unknown if a commit is in flight when the connection is closed", async () => {
+  const { source, count, untilWaiting } = await database();
+  await source.prepare("a", increment, never);
+  const stop = new AbortController();
+  const work = (db: PoolClient) =>
+    Promise.all([db.query("select 1"), bypass(db, "update counter set n = 7; commit"), hang(db)]);
+  const error = source.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
+  await untilWaiting(1);
+
+  stop.abort();
+
+  expect(await error).toMatchObject({ outcome: "unknown" });
+  await source.abort("a");
+  await vi.waitFor(async () => expect(await count()).toBe(7), PATIENCE_MS);
+});
+
+test("two-phase rule 13: a harmless statement in flight leaves no doubt, also if it was queued", async () => {
+  const { source, untilWaiting } = await database();
+  await source.prepare("a", increment, never);
+  const stop = new AbortController();
+  const work = (db: PoolClient) => Promise.all([db.query("select 1"), increment(db)]);
+  const error = source.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
+  await untilWaiting(1);
+
+  stop.abort("enough");
+
+  expect(await error).toBe("enough");
 });
 
 test.each([
   ["set local role tenant", "app", "reset role"],
   ["set role tenant", "app", "reset role"],
+  ["set role tenant; set local role none", "app", "reset role"],
   ["select set_config('role', 'tenant', true)", "app", "set role service"],
   ["reset role", "app", "set role service"],
   ["set session authorization tenant", "postgres", "reset role"],

@@ -171,6 +171,29 @@ test("two-phase rule 13: the outcome is unknown if a source may have committed b
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
+test.each<[string, (tx: Tx) => unknown]>([
+  ["the time is over", hang],
+  ["another source fails first", (tx) => tx.prepare("a", refuse)],
+  ["the function returns early", ignore],
+])("two-phase rule 13: a source can still report its doubt after %s", async (_, then) => {
+  const shop = await Shop.start();
+  const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
+
+  const error = await shop.failure(
+    shop.process().orders.run((tx) => {
+      shop.b.before.prepare = async () => {
+        await new Promise((resolve) => tx.signal.addEventListener("abort", resolve));
+        await new Promise<void>((resolve) => shop.clock.setTimer(1000, resolve));
+        throw cause;
+      };
+      void tx.prepare("b", ignore);
+      return then(tx);
+    }),
+  );
+
+  expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
+});
+
 test("two-phase rule 5: the signal of the caller ends a prepare and the transaction", async () => {
   const shop = await Shop.start();
   const stop = new AbortController();
