@@ -21,6 +21,15 @@ function block(): void {
   blocks.push({ from, to: clock.now() });
 }
 
+/** Returns the times between the blocks. */
+function pauses(): number[] {
+  return blocks.slice(1).map(({ from }, at) => from - (blocks[at]?.to ?? 0));
+}
+
+function wait(ms: number): Promise<void> {
+  return new Promise((resolve) => world.cluster.clock.setTimer(ms, resolve));
+}
+
 /** Calls `read` at each depth from the end of the stack upwards, until it has enough room. */
 function atEndOfStack<Value>(read: () => Value): Value {
   try {
@@ -47,6 +56,15 @@ const careless = defineMachine("careless", {
       await counts.range();
       block();
     },
+    async slowAfterPromise() {
+      await Promise.resolve();
+      block();
+    },
+    slowAfterTimer: () => wait(5).then(block),
+    async slowInParts() {
+      for (let left = 3; left > 0; left -= 1) await wait(5).then(block);
+    },
+    waiting: (_, ms: number) => wait(ms),
     fastQuery: () => blocks.length,
     async manyRanges({ counts }) {
       for (let left = 20; left > 0; left -= 1) await counts.range();
@@ -82,15 +100,16 @@ test("the member gets time of its own between slow commands and queries (embeddi
 
   await done(Promise.all([1, 2, 3].flatMap(() => [slowCommand(), slowQuery()])));
 
-  const pauses = blocks.slice(1).map(({ from }, at) => from - (blocks[at]?.to ?? 0));
-  expect(pauses).toHaveLength(5);
-  expect(Math.min(...pauses)).toBeGreaterThanOrEqual(10);
+  expect(pauses()).toHaveLength(5);
+  expect(Math.min(...pauses())).toBeGreaterThanOrEqual(10);
 });
 
 test.each([
   ["fastCommand", "slowQuery"],
   ["fastCommand", "slowAfterRange"],
+  ["fastCommand", "slowAfterPromise"],
   ["fastQuery", "slowCommand"],
+  ["fastQuery", "slowAfterTimer"],
 ] as const)("a %s does not wait for every %s (embedding rule 19)", async (fast, slow) => {
   const machine = await start();
   await done(machine.fastCommand());
@@ -102,6 +121,39 @@ test.each([
   expect(blocksBefore).toBeLessThanOrEqual(2);
   await done(slowCalls);
 });
+
+test("the member gets time of its own between the first calls of a query that is slow after a timer (embedding rule 19)", async () => {
+  const { slowAfterTimer } = await start();
+
+  await done(Promise.all(Array.from({ length: 5 }, () => slowAfterTimer())));
+
+  expect(pauses()).toHaveLength(4);
+  expect(Math.min(...pauses())).toBeGreaterThanOrEqual(10);
+});
+
+test("the member gets time of its own between different queries that were slow after an await (embedding rule 19)", async () => {
+  const { slowAfterPromise, slowAfterTimer, slowInParts } = await start();
+  const all = [slowAfterPromise, slowAfterTimer, slowInParts];
+  for (const query of all) await done(query());
+  blocks = [];
+
+  await done(Promise.all([...all, ...all].map((query) => query())));
+
+  expect(pauses()).toHaveLength(9);
+  expect(Math.min(...pauses())).toBeGreaterThanOrEqual(5);
+});
+
+test.each([50, 2000])(
+  "queries that only wait for %i ms soon run at the same time (embedding rule 19)",
+  async (ms) => {
+    const { waiting } = await start();
+    const startedAt = world.cluster.clock.now();
+
+    await done(Promise.all(Array.from({ length: 30 }, () => waiting(ms))));
+
+    expect(world.cluster.clock.now() - startedAt).toBeLessThan(8 * ms);
+  },
+);
 
 test("a fast query does not wait for a slow command after each range (embedding rule 19)", async () => {
   const { slowCommand, manyRanges } = await start();

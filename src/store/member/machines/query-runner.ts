@@ -18,6 +18,7 @@ import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
 import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { Allowance } from "./allowance.ts";
+import { AsyncQueries } from "./async-queries.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
@@ -49,7 +50,9 @@ interface Query extends Task {
 
 export class QueryRunner {
   readonly #runner: Runner;
-  #waiting: Query[] = [];
+  readonly #waiting = new Set<Query>();
+  readonly #async: AsyncQueries;
+  #isTurnDue = false;
   /** The queries that have read something and have not ended, and the total length of it. */
   readonly #readers = new Set<Query>();
   #length = 0;
@@ -59,6 +62,7 @@ export class QueryRunner {
 
   constructor(runner: Runner) {
     this.#runner = runner;
+    this.#async = new AsyncQueries(runner.clock, runner.timeLimit, () => this.#continueLater());
   }
 
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
@@ -87,6 +91,8 @@ export class QueryRunner {
     const outcome = await new Promise<CallOutcome | undefined>((resolve) => {
       const end = (value: CallOutcome): void => {
         query.hasEnded = true;
+        this.#waiting.delete(query);
+        this.#async.onEnd(query);
         this.#release(query);
         query.timer?.cancel();
         reader.onGone.delete(abandon);
@@ -106,13 +112,21 @@ export class QueryRunner {
       };
       if (reader.hasGone) return abandon();
       reader.onGone.add(abandon);
-      if (this.#waiting.push(query) === 1) this.#runner.clock.soon(() => this.#continue());
+      this.#waiting.add(query);
+      if (!this.#isTurnDue) this.#runner.clock.soon(() => this.#continue());
+      this.#isTurnDue = true;
     });
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
     if (outcome === undefined) throw CROWDED;
     if (!view.isOutdated) return { type: "call", outcome };
     return repeated();
+  }
+
+  #continueLater(): void {
+    if (this.#isTurnDue || this.#waiting.size === 0) return;
+    this.#isTurnDue = true;
+    this.#runner.timeLimit.defer(() => this.#continue());
   }
 
   #continue(): void {
@@ -128,19 +142,23 @@ export class QueryRunner {
 
   #turn(): void {
     const { clock, host, timeLimit } = this.#runner;
-    this.#waiting = this.#waiting.filter(({ hasEnded }) => !hasEnded);
-    if (this.#waiting.length === 0) return;
+    const admitted = this.#async.admit([...this.#waiting]);
+    this.#isTurnDue = false;
+    if (admitted.length === 0) return timeLimit.isResting ? this.#continueLater() : undefined;
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
-    const { results, late } = timeLimit.runSome(this.#waiting, run, host.logger);
-    const started = this.#waiting.splice(0, results.length + (late === undefined ? 0 : 1));
-    if (this.#waiting.length > 0) timeLimit.defer(() => this.#continue());
+    const { results, late } = timeLimit.runSome(admitted, run, host.logger);
+    const started = admitted.slice(0, results.length + (late === undefined ? 0 : 1));
+    for (const query of started) this.#waiting.delete(query);
+    this.#continueLater();
     for (const [at, query] of started.entries()) {
       const { label, end } = query;
       const result = results[at] ?? thrown(timeLimit.error(label));
       if (!isPromise(result)) {
+        this.#async.onResult(query);
         end(result);
         continue;
       }
+      this.#async.onStart(query);
       query.timer = clock.setTimer(MAX_QUERY_MS, () =>
         end(thrown(rejection("RAFT_QUERY_FAILED", `${label} took more than ${MAX_QUERY_MS} ms`))),
       );

@@ -21,10 +21,10 @@ export interface Task {
 }
 
 /** No further task starts after this many milliseconds, so that the member can send its heartbeats. */
-const TURN_MS = 10;
+export const TURN_MS = 10;
 
 /** A task that takes longer is logged. This is the default interval of heartbeats. */
-const SLOW_MS = 50;
+export const SLOW_MS = 50;
 
 /** After its limit, a task gets an error from each read and write. So it is interrupted in its own code, not in that of the tables. */
 const GRACE_MS = 20;
@@ -36,6 +36,8 @@ const IDLE =
   "the process hardly ran in this time: it was paused or short of processor time, or the call waits for I/O";
 
 export class TimeLimit {
+  /** Total time in milliseconds that `runSome` has taken. */
+  spentMs = 0;
   readonly #clock: Clock;
   readonly #limitMs: number;
   readonly #runCommands: RunCommands;
@@ -68,7 +70,7 @@ export class TimeLimit {
   /** Calls `start` when the earlier turns and the rest after them are over. The caller must then call `endTurn`. */
   waitForTurn(start: () => void): void {
     if (this.#line.push(start) > 1) return;
-    if (this.#isResting) this.defer(start);
+    if (this.isResting) this.defer(start);
     else start();
   }
 
@@ -99,7 +101,7 @@ export class TimeLimit {
     const end = (): void => {
       startedAt ??= clock.now();
       this.#resumedMs += clock.now() - startedAt;
-      this.#restAfter(startedAt);
+      this.restAfter(startedAt);
       if (needsTurn) this.endTurn();
       this.#isResuming = this.#paused.length > 0;
       if (this.#isResuming) this.defer(() => this.#resumeSome());
@@ -115,13 +117,13 @@ export class TimeLimit {
   }
 
   /** Whether no task may run now, so that the member can exchange messages with the others. */
-  get #isResting(): boolean {
+  get isResting(): boolean {
     return this.#clock.now() < this.#restUntil;
   }
 
   /** Calls back when the event loop has turned, and the rest is over. */
   defer(callback: () => void): void {
-    if (this.#isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
+    if (this.isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
     else this.#clock.defer(callback);
   }
 
@@ -135,11 +137,12 @@ export class TimeLimit {
       this.#busyCpuMs = cpuMs();
     }
     if (now <= this.#busySince + this.#limitMs) return;
-    this.#restAfter(this.#busySince);
+    this.restAfter(this.#busySince);
     throw this.error(label, this.#busyCpuMs);
   }
 
-  #restAfter(startedAt: number): void {
+  /** Lets the member rest if it has been blocked since `startedAt`. */
+  restAfter(startedAt: number): void {
     const now = this.#clock.now();
     // A longer time was a pause of the process.
     const blockedMs = Math.min(now - startedAt, TURN_MS + this.#limitMs + GRACE_MS);
@@ -191,7 +194,8 @@ export class TimeLimit {
     } finally {
       this.#deadline = Infinity;
     }
-    this.#restAfter(turnStartedAt);
+    this.spentMs += clock.now() - turnStartedAt;
+    this.restAfter(turnStartedAt);
     // The interruption can also come just after a task has ended.
     const late = running === tasks[results.length] ? running : undefined;
     const blocking = late ?? slow;
