@@ -20,7 +20,10 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
     const [worker] = model.freeWorkers(queue.name);
     if (job === undefined || worker === undefined) return;
     const { rateLimit, maxRunning } = queue.settings;
-    const others = rateLimit && { ...rateLimit, max: rateLimit.max - 1 };
+    // The rate limit must allow a start at the end of the wait.
+    const until = queue.hold?.until ?? time;
+    const stillCounts = rateLimit && isAtLimit([time], { ...rateLimit, max: 1 }, until);
+    const others = stillCounts ? { ...rateLimit, max: rateLimit.max - 1 } : undefined;
     const isScarce =
       isAtLimit(queue.counted, others, time) || countRunning(model, queue) + 1 >= maxRunning;
     if (isScarce && queue.hold !== undefined && queue.hold.claim === undefined) return;
@@ -63,7 +66,13 @@ function isolate(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const isBusy = hold?.claim
     ? model.claimed(hold, hold.claim) !== undefined
     : canStart && model.countJobs(worker.lease) > 0;
-  const waits = hold !== undefined && time < hold.until && isBusy;
+  const { rateLimit } = queue.settings;
+  const isPaced =
+    canStart &&
+    !isStopped(model, queue) &&
+    isAtLimit(queue.counted, rateLimit, time) &&
+    !isAtLimit(queue.counted, rateLimit, hold?.until ?? time);
+  const waits = hold !== undefined && time < hold.until && (isBusy || isPaced);
   if (!waits && canStart && mayStart(model, queue, time, hold !== undefined)) {
     if (hold !== undefined) start(model, queue, job, worker, time);
     const { lease, request, claims } = worker;
@@ -79,14 +88,17 @@ function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
   return model.jobs.filter((job) => job.queue === name && job.state === "running").length;
 }
 
-function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {
-  const { maxRunning, rateLimit } = queue.settings;
-  const running = countRunning(model, queue);
+function isStopped(model: NaiveJobs, queue: NaiveQueue): boolean {
   const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
   const maxDead = model.formatVersion === 1 ? 1_000 : maxTotalDeadLetters;
-  const isStopped = queue.isPaused || model.letters(queue.name).length >= maxDead;
-  if (isStopped || running >= maxRunning) return false;
-  if (isAtLimit(queue.counted, rateLimit, time)) return false;
+  const isFull = countRunning(model, queue) >= queue.settings.maxRunning;
+  return queue.isPaused || isFull || model.letters(queue.name).length >= maxDead;
+}
+
+function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {
+  const running = countRunning(model, queue);
+  if (isStopped(model, queue)) return false;
+  if (isAtLimit(queue.counted, queue.settings.rateLimit, time)) return false;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > 60_000) queue.rampSince = time;
   return isSaved || running < 8 * 2 ** Math.floor((time - queue.rampSince) / 1_000);
 }

@@ -107,6 +107,18 @@ test.each([
   },
 );
 
+test("store rule 125: the dead letter of a job with one attempt says that it may be innocent", async () => {
+  const store = await QueueStore.current();
+  for (const id of ["a", "b"]) await store.enqueue(id, { limits: { maxAttempts: 1 } });
+
+  await kill(store, await store.worker());
+
+  const reason = expect.stringMatching(
+    /interrupted .* may be innocent.* only one attempt$/,
+  ) as string;
+  expect(await store.dead()).toMatchObject([{ reason }, { reason }]);
+});
+
 test("store rule 126: a suspect waits for the jobs of one process, while other processes go on", async () => {
   const store = await withSuspects();
   const [worker, sibling] = await startProcess(store);
@@ -175,9 +187,29 @@ test("store rule 126: a suspect starts after a minute, although its queue runs m
   expect(await store.running(worker)).toContain("a");
 });
 
-test("store rule 126: while a suspect waits, other processes use all starts of a rate limit except one", async () => {
+test("store rule 126: while a suspect waits, other processes use a rate limit of one, and the suspect gets the next start", async () => {
   const store = await withSuspects();
-  await store.configure({ rateLimit: { max: 3, perMs: 10_000 } });
+  await store.configure({ rateLimit: { max: 1, perMs: 1_000 } });
+  const [worker, sibling] = await startProcess(store);
+  await store.enqueue("old", { queue: "r" });
+  await store.pass(1_000);
+
+  const other = await store.worker();
+  for (const id of ["x", "y", "z"]) await store.enqueue(id);
+  await store.pass(1_100);
+  expect(await store.running(other)).toEqual(["x", "y"]);
+  await store.done(sibling, 1);
+  await store.enqueue("next", { queue: "r" });
+  expect(await store.running(worker)).toEqual([]);
+  await store.pass(1_100);
+
+  const running = await Promise.all([worker, sibling, other].map((each) => store.running(each)));
+  expect(running).toEqual([["a"], [], ["x", "y"]]);
+});
+
+test("store rule 126: other processes leave one start of a rate limit if it would still count at the end of the wait", async () => {
+  const store = await withSuspects();
+  await store.configure({ rateLimit: { max: 3, perMs: 60_000 } });
   const [worker, sibling] = await startProcess(store);
   await store.enqueue("old", { queue: "r" });
   await store.pass(1_000);

@@ -42,7 +42,7 @@ import {
 import type { DueTime, Job, Queue, Successor, Withdrawal } from "./records.ts";
 import { enterStep, noteCause, reasonOfDeath } from "./sagas.ts";
 import { QueueRemoval } from "./removal.ts";
-import { excuse, Suspects } from "./suspects.ts";
+import { excuse, reasonOfSharedLoss, Suspects } from "./suspects.ts";
 import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
 import type { WallTime } from "../wall-time.ts";
@@ -586,16 +586,20 @@ export class Jobs {
     const { queue, jobKey } = released;
     const job = this.records.jobs.linked(jobKey);
     const { attempt } = job;
-    job.error = failure.reason;
-    this.#noteFailure(job, failure, moment);
+    const limits = limitsFor(queue, job);
+    const { isShared } = failure;
+    const reason = isShared
+      ? reasonOfSharedLoss(failure.reason, limits.maxAttempts)
+      : failure.reason;
+    job.error = reason;
+    this.#noteFailure(job, { ...failure, reason }, moment);
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
-    const limits = limitsFor(queue, job);
-    const isExcused = failure.isShared === true && excuse(job, limits.maxAttempts);
+    const isExcused = isShared === true && excuse(job, limits.maxAttempts);
     const isLast = !isExcused && attempt >= limits.maxAttempts + (job.sharedLosses ?? 0);
     const dies = isLast && (job.progress === undefined || job.isUndoing);
-    if (failure.isShared !== undefined) this.#listener.onLoss(job, dies, moment.time);
-    if (isLast) return this.#bury(released, failure, moment);
+    if (isShared !== undefined) this.#listener.onLoss(job, dies, moment.time);
+    if (isLast) return this.#bury(released, { ...failure, reason }, moment);
     const delayMs = retryDelay(limits, attempt, `${moment.index}/${attempt}/${jobKey}`);
     this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
   }

@@ -34,8 +34,11 @@ export interface Pace {
   failures: number;
 }
 
-/** A queue saves one start while a suspect waits for its process. "own": the suspect is about to use it. "other": another job must leave it. */
-export type SavedStart = "own" | "other" | undefined;
+/**
+ * A queue saves one start while a suspect waits for its process. "own": the suspect is about to use it. A number: another job must leave it,
+ * and this is the end of the wait.
+ */
+export type SavedStart = "own" | number | undefined;
 
 type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning" | "rateLimit">;
 
@@ -46,9 +49,11 @@ type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning"
  */
 export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): number {
   const { isPaused, running, maxRunning } = queue;
-  const left = saved === "other" ? 1 : 0;
-  if (isPaused || running + left >= maxRunning) return Infinity;
-  const pacedAt = nextPacedStart(queue, left);
+  const isOther = typeof saved === "number";
+  if (isPaused || running + Number(isOther) >= maxRunning) return Infinity;
+  // The suspect can wait for a start that stops counting in time.
+  const isScarce = isOther && endOfCount(time, queue.rateLimit?.perMs ?? 0) > saved;
+  const pacedAt = nextPacedStart(queue, Number(isScarce));
   if (pacedAt > time) return pacedAt;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > MAX_IDLE_MS) queue.rampSince = time;
   if (saved === "own") return time;

@@ -29,6 +29,12 @@ interface Context {
   readonly touched: Agenda;
 }
 
+/** Returns the reason of a loss that a job has shared with others. This text is replicated, so a change of it needs a new format version. */
+export function reasonOfSharedLoss(reason: string, maxAttempts: number): string {
+  if (maxAttempts > 1) return reason;
+  return `${reason}. The job was interrupted together with others and may be innocent. It was not repeated, because it allows only one attempt`;
+}
+
 /** Notes that a job was lost together with others. Returns false if its attempt counts nevertheless. */
 export function excuse(job: Job, maxAttempts: number): boolean {
   const { sharedLosses = 0 } = job;
@@ -78,14 +84,16 @@ export class Suspects {
     const [jobKey, worker] = [queue.suspects?.first, queue.free[0]];
     if (hold === undefined) {
       if (jobKey === undefined || worker === undefined) return false;
-      if (!this.#workers.mayStart(queue, time)) return false;
+      if (this.#workers.startTime(queue, time) > time) return false;
       yield this.#begin(name, worker, this.#endOfWait(name, jobKey, time));
-    } else if (this.#waits(queue, hold, time)) return false;
-    else if (
-      jobKey !== undefined &&
-      this.#canStart(hold) &&
-      this.#workers.mayStart(queue, time, "own")
-    ) {
+      return true;
+    }
+    if (this.#waits(queue, hold, time)) return false;
+    const canStart = jobKey !== undefined && this.#canStart(hold);
+    const startAt = canStart ? this.#workers.startTime(queue, time, "own") : Infinity;
+    // Other jobs have used the rate limit in the meantime.
+    if (startAt > time && startAt <= hold.until) return false;
+    if (canStart && startAt <= time) {
       const { backlog, records } = this.#context;
       backlog.remove(queue, jobKey, records.jobs.linked(jobKey));
       const claim = this.#workers.start(queue, jobKey, hold.worker, time);

@@ -154,20 +154,20 @@ export class Workers {
   /** Starts a job if there is one, a worker is free, and no limit of the queue is reached. Returns whether it has. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
-    const isSaved = queue.hold !== undefined && queue.hold.claim === undefined;
-    if (!this.mayStart(queue, time, isSaved ? "other" : undefined)) return false;
+    const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
+    if (this.startTime(queue, time, saved) > time) return false;
     const jobKey = this.#context.backlog.take(queue);
     const workerKey = queue.free.shift();
     if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
     return true;
   }
 
-  /** Returns whether the limits of a queue allow a start. If they allow it later, the queue is looked at again then. */
-  mayStart(queue: Queue, time: number, saved?: SavedStart): boolean {
-    if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return false;
+  /** Returns the cluster time from which on the limits of a queue allow a start, like `nextStart`. The queue is looked at again then. */
+  startTime(queue: Queue, time: number, saved?: SavedStart): number {
+    if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return Infinity;
     const startAt = nextStart(queue, time, saved);
     if (startAt > time) this.#wake(queue, startAt);
-    return startAt <= time;
+    return startAt;
   }
 
   /** Gives a job that is in no list to a worker that is not in the list of free ones. Returns the claim. */
