@@ -75,6 +75,22 @@ test.each([
   expect(namesIn(await cluster.leader())).toContain("n4");
 });
 
+test.each([
+  ["no voter", (leader: string, [a = "", b = ""]: string[]) => [leader, a, b]],
+  ["too few voters that respond", (_: string, [, b = ""]: string[]) => [b]],
+])("rule 113: a request that would leave %s cancels nothing", async (_, removed) => {
+  const { cluster } = await withStuckChange();
+  const leader = await cluster.leader();
+  const followers = ["n1", "n2", "n3"].filter((id) => id !== leader.id);
+  for (const id of ["n4", followers[0] ?? ""]) cluster.crash(id);
+
+  await cluster.clock.advance(LONG_MS);
+
+  const refused = change(cluster, { remove: removed(leader.id, followers) });
+  await expect(refused).rejects.toMatchObject({ code: "RAFT_CHANGE_UNSAFE" });
+  expect(namesIn(leader)).toContain("n4");
+});
+
 test("rule 113: a new member keeps its place while it receives a snapshot slowly", async () => {
   const cluster = await Cluster.start({
     policy: (message) => [message.type === "SnapshotChunk" ? 400 : 0],

@@ -107,10 +107,9 @@ export class Membership {
       ),
     );
     await this.#waiters.admit(signal, this.#driver.notLeaderError);
-    if (this.#isAbandoned(found) && this.#isValidAfterCancel(add, remove, found))
-      await this.#giveUp(signal);
+    if (this.#isAbandoned(found)) await this.#makeRoom(add, remove, found, signal);
     const request = this.#requestFor(add, remove, found);
-    await this.#assertMajority(request, found, signal);
+    await this.#assertMajority(request, found, signal, () => configurationOf(this.#state));
     const { peers } = this.#driver.raft.status();
     const addresses = this.#driver.members.addresses(configurationOf(this.#state), peers);
     const input = { type: "changeMembers", change: request, repeated, addresses } as const;
@@ -157,22 +156,23 @@ export class Membership {
     });
   }
 
-  /** A request that would then be rejected must not cancel anything. */
-  #isValidAfterCancel(
+  /** Cancels the abandoned change, unless the request would be rejected even then. */
+  async #makeRoom(
     add: readonly NewMember[],
     remove: readonly string[],
     found: readonly Found[],
-  ): boolean {
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
     const { change: _, ...cancelled } = configurationOf(this.#state);
+    let request: MembershipChange;
     try {
-      this.#requestFor(add, remove, found, cancelled);
-      return true;
+      request = this.#requestFor(add, remove, found, cancelled);
     } catch {
-      return false;
+      // The caller finds the reason in the real configuration.
+      return;
     }
-  }
-
-  async #giveUp(signal: AbortSignal | undefined): Promise<void> {
+    await this.#assertMajority(request, found, signal, () => cancelled);
+    if (!this.#isAbandoned(found)) return;
     const { change } = configurationOf(this.#state);
     const text = `cancels a change of the members (${change && describeChange(change)}): a new member makes no progress, and another change waits`;
     this.#settings.logger.warn(text);
@@ -330,12 +330,12 @@ export class Membership {
     request: MembershipChange,
     found: readonly Found[],
     signal: AbortSignal | undefined,
+    configurationNow: () => Configuration,
   ): Promise<void> {
     const { electionTimeoutMs, id: self } = this.#settings.raft;
     await this.#waiters.until(signal, () => {
-      const state = this.#state;
-      const { leadership, now } = state;
-      const configuration = configurationOf(state);
+      const { leadership, now } = this.#state;
+      const configuration = configurationNow();
       const { change } = configuration;
       const isKnown = change !== undefined && isSameChange(change, request);
       // The core answers in these cases.
@@ -350,8 +350,8 @@ export class Membership {
         found.some((each) => each.id === id && each.answers) ||
         now - (leadership.progress.get(id)?.heardAt ?? -Infinity) < electionTimeoutMs;
       const silent = voters.filter((voter) => !responds(voter));
-      if (voters.length === 0 || voters.length - silent.length >= majority(voters.length))
-        return true;
+      if (voters.length === 0) throw this.#refusalOf("no voters");
+      if (voters.length - silent.length >= majority(voters.length)) return true;
       if (now - leadership.startedAt < electionTimeoutMs) return undefined;
       const names = silent.map(({ id }) => nameOf(id)).join(", ");
       const text = `only ${voters.length - silent.length} of the ${voters.length} voters after this change would respond: start ${names} first, or remove more members`;
