@@ -3,7 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { hostname } from "node:os";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { settingsOf } from "../../src/store/embed/options.ts";
 import { connect } from "../../src/index.ts";
 import { MemoryNetwork, memoryStorage } from "../../src/raft/index.ts";
@@ -279,6 +279,15 @@ function startIn(network: MemoryNetwork, id: string): Promise<Embedded> {
   const options = { id, address, peers: { a: "a:1" }, join: id !== "a" };
   return start({ ...options, storage: memoryStorage(), transport, link });
 }
+
+test("a member with a transport of the user ignores QUORATE_SECRET (embedding rule 18)", async () => {
+  vi.stubEnv("QUORATE_SECRET", "too short");
+  onTestFinished(() => void vi.unstubAllEnvs());
+
+  const db = await startIn(new MemoryNetwork(), "a");
+
+  expect(await db.put("key", 1)).toMatchObject({ status: "ok" });
+});
 
 test("a member with a transport of the user asks to join over the link (embedding rule 18)", async () => {
   const network = new MemoryNetwork();

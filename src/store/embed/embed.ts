@@ -100,8 +100,8 @@ const OWN_LINK =
 export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
   const given = settingsOf(options);
   // Checks the credentials also in a process that does not run the member yet.
-  const security = new Security(given.tcp, "member");
-  const settings = { ...given, tcp: { ...given.tcp, ...security.credentials } };
+  const security = options.link ? undefined : new Security(given.tcp, "member");
+  const settings = { ...given, tcp: { ...given.tcp, ...security?.credentials } };
   const { secret, tls } = settings.tcp;
   const { thread = true, timeoutMs, leaseTtlMs, clusterId, electionTimeoutMs = 0 } = options;
   if (isMemberThread() || (!thread && isCalledFrom(settings.machines))) {
@@ -110,8 +110,7 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
     throw rejection("RAFT_INVALID_OPTION", text);
   }
   const { id, address } = settings.member;
-  const tcpLink = new TcpClientLink({ secret, tls, clusterId });
-  const { link = tcpLink } = options;
+  const link = options.link ?? new TcpClientLink({ secret, tls, clusterId });
   const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
   // A program that only calls connect, or whose member has a thread, does not load the member.
   const serve = thread ? serveInThread : (await import("./serve.ts")).serve;
@@ -136,9 +135,9 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
     });
     onClient?.(new OwnReads(client));
     return withMember(client, id, supervisor, async (changes) => {
-      if (link !== tcpLink) throwIfInvalid([OWN_LINK]);
+      if (security === undefined) return throwIfInvalid([OWN_LINK]);
       security.update(changes, id);
-      tcpLink.setCredentials({ secret: changes.secret, tls: changes.tls });
+      (link as TcpClientLink).setCredentials({ secret: changes.secret, tls: changes.tls });
       await supervisor.renew(security.credentials);
     });
   } catch (error) {
