@@ -97,6 +97,52 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
   ]);
 });
 
+test("store rule 129: the leader counts the dead letters that it does not log one by one", async () => {
+  const store = await QueueStore.current();
+  const lease = await store.grant(60_000);
+  for (const queue of ["q", "r"]) {
+    for (let job = 0; job < 120; job += 1)
+      await store.enqueue(`${job}`, { queue, limits: { maxAttempts: 1 } });
+    await store.worker({ lease, queue, concurrency: 120 });
+  }
+  await store.pass(10_000);
+  const lines: string[] = [];
+  const logger = { ...silentLogger, warn: (line: string) => lines.push(line) };
+
+  await store.pass(60_000);
+  store.store.machine.commandDue({ time: store.store.time, formatVersion: 2, logger });
+
+  expect(lines.filter((line) => line.includes("is a dead letter"))).toHaveLength(100);
+  expect(lines.slice(100)).toEqual([
+    'the queue "q" has 120 further dead letters whose process was lost',
+    'the queue "r" has 20 further dead letters whose process was lost',
+  ]);
+});
+
+test("store rule 130: the member finds all dates of format version 2, even if the clocks have never agreed", async () => {
+  const store = await QueueStore.current();
+  const grant = {
+    type: "grant-lease",
+    ttlMs: 60_000,
+    host: "h",
+    process: 1,
+    wallTime: 5e12,
+  } as const;
+  await store.store.apply(grant);
+  const worker = await store.worker({ lease: store.index, concurrency: 3 });
+  for (const id of ["done", "dead", "running", "waiting"])
+    await store.enqueue(id, { limits: { maxAttempts: 1 } });
+
+  await store.done(worker, 1);
+  await store.fail(worker, 2);
+
+  const dates = (await store.dead()).map(({ diedAt }) => diedAt);
+  for (const state of ["done", "dead", "running"] as const)
+    for (const { epoch = NaN, time, failures = [] } of await store.jobs("q", state))
+      dates.push(epoch + time, ...failures.map((failure) => failure.time));
+  expect(dates).toEqual(Array.from({ length: 6 }, () => store.clock.wallTime()));
+});
+
 test("a job of format version 1 keeps no failures", async () => {
   const store = new QueueStore();
   await store.enqueue("a");

@@ -135,8 +135,8 @@ export class QueueStore {
     }
   }
 
-  async jobs(queue: string = "q"): Promise<readonly JobStatus[]> {
-    return (await this.query({ type: "jobs", queue, after: undefined, limit: 1_000 })).jobs;
+  async jobs(queue: string = "q", state?: JobStatus["state"]): Promise<readonly JobStatus[]> {
+    return (await this.query({ type: "jobs", queue, state, after: undefined, limit: 1_000 })).jobs;
   }
 
   async status(queue: string = "q"): Promise<QueueStatus | undefined> {

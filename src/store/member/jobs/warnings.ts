@@ -19,7 +19,7 @@ const MAX_QUEUES = 10;
 /** Maximum number of queues that are observed, because their names are in memory. */
 const MAX_CONCERNS = 5000;
 
-/** Maximum number of lines about lost jobs at a time. */
+/** Maximum number of lines about lost jobs at a time, and of queues whose further dead letters are counted apart. */
 const MAX_LOSSES = 100;
 
 /** The observations of this member about a queue. Times are cluster time in milliseconds. */
@@ -30,13 +30,24 @@ interface Concern {
   warned?: { readonly time: number; readonly severity: number };
 }
 
+interface Loss {
+  /** Cluster time in milliseconds. */
+  readonly time: number;
+  readonly queue: string;
+  readonly dies: boolean;
+  readonly line: string;
+}
+
 export class QueueWarnings {
   readonly #queues: JobRecords["queues"];
   /** Has only queues that may need a warning, so that a check does not read all of them. */
   readonly #concerns = new Map<string, Concern>();
   #checkedAt = -Infinity;
-  /** Lines about lost jobs, with their cluster times. Followers collect them, too. */
-  readonly #losses: (readonly [time: number, line: string])[] = [];
+  /** Lines about lost jobs. Followers collect them, too. */
+  readonly #losses: Loss[] = [];
+  /** Numbers of the dead letters whose lines were dropped since `#droppedSince`, by queue. `undefined` stands for all further queues. */
+  readonly #dropped = new Map<string | undefined, number>();
+  #droppedSince = -Infinity;
   #lostAt = -Infinity;
 
   constructor(queues: JobRecords["queues"]) {
@@ -63,14 +74,29 @@ export class QueueWarnings {
     if (!dies) this.#lostAt = time;
     const fate = dies ? "is a dead letter after" : "has failed in";
     const line = `the job ${format(id)} of the queue ${format(queue)} ${fate} attempt ${attempt}: ${error}`;
-    if (this.#losses.push([time, line]) > MAX_LOSSES) this.#losses.shift();
+    if (this.#losses.push({ time, queue, dies, line }) <= MAX_LOSSES) return;
+    const oldest = this.#losses.shift();
+    if (oldest?.dies && isRecent(oldest.time, time)) this.#countDropped(oldest.queue, time);
+  }
+
+  #countDropped(queue: string, time: number): void {
+    const dropped = this.#dropped;
+    if (!isRecent(this.#droppedSince, time)) dropped.clear();
+    if (dropped.size === 0) this.#droppedSince = time;
+    const key = dropped.has(queue) || dropped.size < MAX_LOSSES ? queue : undefined;
+    dropped.set(key, (dropped.get(key) ?? 0) + 1);
   }
 
   /** Returns the lines that the leader should log at this cluster time. */
   due(time: number): readonly string[] {
-    // An earlier leader has logged the older ones.
-    const losses = this.#losses.splice(0).filter(([at]) => at > time - CHECK_MS);
-    return [...losses.map(([, line]) => line), ...this.#check(time)];
+    const losses = this.#losses.splice(0).filter((loss) => isRecent(loss.time, time));
+    const lines = losses.map(({ line }) => line);
+    for (const [queue, count] of isRecent(this.#droppedSince, time) ? this.#dropped : []) {
+      const subject = queue === undefined ? "other queues have" : `the queue ${format(queue)} has`;
+      lines.push(`${subject} ${count} further dead letters whose process was lost`);
+    }
+    this.#dropped.clear();
+    return [...lines, ...this.#check(time)];
   }
 
   #check(time: number): readonly string[] {
@@ -91,6 +117,11 @@ export class QueueWarnings {
     }
     return lines;
   }
+}
+
+/** An earlier leader has logged the older losses. */
+function isRecent(lostAt: number, time: number): boolean {
+  return lostAt > time - CHECK_MS;
 }
 
 function isAlone({ workers, waiting, isPaused }: Readonly<Queue>): boolean {
