@@ -4,6 +4,7 @@ import type { NaiveJob } from "../../../sim/kv/naive-jobs.ts";
 import { StoreModel } from "../../../sim/kv/store-model.ts";
 import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { PRIORITIES } from "../../../src/store/protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
 import type { JobOperation } from "../../../src/store/protocol/job-operations.ts";
 import type { JobEnd, JobStatus, WorkerId } from "../../../src/store/protocol/jobs.ts";
 import { QueueStore } from "../support/queue-store.ts";
@@ -410,5 +411,27 @@ test("queues have the same jobs, claims and dead letters as arrays that are sear
       },
     ),
     { numRuns: 75 },
+  );
+});
+
+test("queues with suspects and a rate limit start the same jobs as those arrays", async () => {
+  const limits = { max: fc.constantFrom(1, 2), perMs: fc.constantFrom(45, 1_000, 30_000, 60_000) };
+  const later = action.filter(({ type }) => /^(pass|finish|burst|pause-queue)$/.test(type));
+  await fc.assert(
+    fc.asyncProperty(
+      fc.record(limits),
+      fc.array(later, { maxLength: 30, size: "max" }),
+      async (rateLimit, actions) => {
+        const run = new Run();
+        const [burst, restart] = [{ type: "burst", count: 5 }, { type: "restart" }] as const;
+        const settings = { ...DEFAULT_SETTINGS, type: "configure-queue", queue: "q", rateLimit };
+        const start = [{ type: "format", version: 2 }, { ...burst, queue: "q" }, restart, restart];
+        const wait = [{ ...burst, queue: "r" }, restart, settings, { ...burst, queue: "q" }];
+        for (const each of [...start, ...wait, ...actions] as Action[])
+          for (const [actual, expected] of await run.step(each))
+            expect(actual).toMatchObject(expected);
+      },
+    ),
+    { numRuns: 25 },
   );
 });
