@@ -285,6 +285,6 @@ test("store rule 130: a long outage keeps its place among any number of short on
   for (let election = 1; election <= 1_000; election += 1)
     wallTime.onStamp(2_000_000 + election, 1_000 * election, 2);
 
-  expect([99, 105].map((time) => wallTime.dateOf(time))).toEqual([1_000_099, 2_000_105]);
-  expect(wallTime.dateOf(1_000_000)).toBe(3_001_000);
+  expect([99, 105].map((time) => wallTime.originOf(time))).toEqual([1_000_000, 2_000_000]);
+  expect(wallTime.originOf(1_000_000)).toBe(2_001_000);
 });

@@ -82,6 +82,7 @@ import type { TransactionState } from "../state/transactions.ts";
 import { UndoableTables } from "../state/undoable-tables.ts";
 import { Watches } from "./watch/watches.ts";
 import { Scheduler } from "./jobs/scheduler.ts";
+import { JobDates } from "./jobs/dates.ts";
 import { QueueWarnings } from "./jobs/warnings.ts";
 import { Views } from "./views.ts";
 
@@ -170,7 +171,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#tables = new UndoableTables(tables, () => this.#pause());
     this.#format = new Format(this.#tables, formatVersion);
     this.#deadlines = new Deadlines(this.#tables);
-    this.#leases = new Leases(this.#tables, this.#deadlines);
+    this.#leases = new Leases(this.#tables, this.#deadlines, this.#format);
     this.#locks = new Locks(this.#tables, this.#leases, (id) => notifier.notify(subjectOf(id)));
     this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases, (key) =>
       this.#views.keep(key),
@@ -181,12 +182,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#overdueReads = new OverdueReads(this.#expiries, this.#scans, clock);
     this.#jobs = new Jobs(
       this.#tables,
-      {
-        deadlines: this.#deadlines,
-        leases: this.#leases,
-        format: this.#format,
-        wallTime: this.#expiries.wallTime,
-      },
+      { deadlines: this.#deadlines, leases: this.#leases, format: this.#format },
       {
         onChange: (key, worker) => {
           notifier.notify(key);
@@ -199,7 +195,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     );
     this.#warnings = new QueueWarnings(this.#jobs.records.queues);
     this.#attendance = new Attendance(this.#jobs.records, notifier);
-    this.#jobAnswers = new JobAnswers(this.#jobs, this.#leases, notifier);
+    const dates = new JobDates(this.#format, this.#expiries.wallTime, clock, () => this.#timeNow());
+    this.#jobAnswers = new JobAnswers(this.#jobs, this.#leases, notifier, dates);
     this.#schedules = new Schedules(this.#tables, this.#jobs, (name, at) =>
       this.#scheduler.onChange(name, at),
     );

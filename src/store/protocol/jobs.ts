@@ -447,9 +447,9 @@ export interface SagaPosition {
   readonly cause: string | undefined;
 }
 
-/** An attempt that has failed. `date` is in milliseconds since 1970. */
+/** An attempt that has failed. `time` is a cluster time in the state, and milliseconds since 1970 in answers. */
 export interface JobFailure {
-  readonly date: number;
+  readonly time: number;
   readonly reason: string;
   readonly stack?: string;
 }
@@ -523,7 +523,7 @@ export interface JobStatus {
   readonly addedAt?: number | undefined;
   /** The start of the last attempt of a job that has finished. */
   readonly startedAt?: number | undefined;
-  /** The date of the time 0, in milliseconds since 1970. It is 0 if the times are dates. Without it, they are cluster times, as in format version 1. */
+  /** The date of the time 0, in milliseconds since 1970. Clients of version 0.2.0 need it. From format version 2 on, answers have dates, so it is 0. */
   readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;

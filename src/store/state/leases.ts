@@ -13,6 +13,7 @@ import type {
   LeaseQuery,
 } from "../protocol/leases.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
+import type { Format } from "./format.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
@@ -35,8 +36,8 @@ export interface Reference {
 
 /** The holder of a lease, for operators. */
 export interface LeaseHolder extends Pick<GrantLeaseCommand, "host" | "process"> {
-  /** The moment in milliseconds since 1970 at which cluster time began, by the wall clock of the holder. It turns a cluster time into a date. */
-  readonly epoch: number;
+  /** Only in format version 1: the moment in milliseconds since 1970 at which cluster time began, by the wall clock of the holder. */
+  readonly epoch?: number;
 }
 
 interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
@@ -58,8 +59,10 @@ export class Leases {
   readonly #leases: Table<Lease>;
   readonly #references: Table<true>;
   readonly #deadlines: Deadlines;
+  readonly #format: Pick<Format, "version">;
 
-  constructor(tables: Tables, deadlines: Deadlines) {
+  constructor(tables: Tables, deadlines: Deadlines, format: Pick<Format, "version">) {
+    this.#format = format;
     this.#leases = tables.table("leases", plainCodec());
     this.#references = tables.table("lease-references", keyOnlyCodec);
     this.#deadlines = deadlines;
@@ -73,7 +76,8 @@ export class Leases {
   ): void {
     const deadline = timeAfter(moment, ttlMs);
     const epoch = Math.min(MAX_EPOCH, Math.max(0, wallTime - moment.time));
-    const lease = { ttlMs, host, process, epoch, deadline, references: 0, usedNumbers: [0, 1] };
+    const holder = { host, process, ...(this.#format.version === 1 && { epoch }) };
+    const lease = { ttlMs, ...holder, deadline, references: 0, usedNumbers: [0, 1] };
     const name = sender && (sender.isOperator ? { operator: sender.name } : { owner: sender.name });
     this.#leases.set(String(moment.index), { ...lease, ...name });
     this.#deadlines.set(deadlineOf(moment.index, lease));

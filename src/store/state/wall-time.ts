@@ -43,14 +43,10 @@ export class WallTime {
     return this.#origin === undefined ? undefined : Math.max(0, this.#origin + time);
   }
 
-  /**
-   * Converts a cluster time to a date for people, in milliseconds since 1970. A past time gets the origin that held then, so its date does not
-   * move with later outages. Returns `undefined` if the clocks have never agreed.
-   */
-  dateOf(time: number): number | undefined {
+  /** Returns the origin that held at a cluster time, so that its date does not move with later outages. `undefined` if the clocks have never agreed. */
+  originOf(time: number): number | undefined {
     const { periods = [] } = this.#history ?? {};
-    const origin = (periods.findLast(([from]) => from <= time) ?? periods[0])?.[1] ?? this.#origin;
-    return origin === undefined ? undefined : Math.max(0, origin + time);
+    return (periods.findLast(([from]) => from <= time) ?? periods[0])?.[1] ?? this.#origin;
   }
 
   /** Must be called with the stamp of a command, before the command is executed. Format version 1 has no history. */

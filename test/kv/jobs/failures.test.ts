@@ -4,6 +4,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { MAX_STACK_LENGTH } from "../../../src/store/protocol/jobs.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { Coordination } from "../support/coordination.ts";
 import { QueueStore } from "../support/queue-store.ts";
 
 async function start() {
@@ -100,10 +101,10 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
 test("store rule 129: the leader counts the dead letters that it does not log one by one", async () => {
   const store = await QueueStore.current();
   const lease = await store.grant(60_000);
-  for (const queue of ["q", "r"]) {
-    for (let job = 0; job < 120; job += 1)
+  for (const queue of ["q", "r", "s"]) {
+    for (let job = 0; job < 80; job += 1)
       await store.enqueue(`${job}`, { queue, limits: { maxAttempts: 1 } });
-    await store.worker({ lease, queue, concurrency: 120 });
+    await store.worker({ lease, queue, concurrency: 80 });
   }
   await store.pass(10_000);
   const lines: string[] = [];
@@ -114,8 +115,8 @@ test("store rule 129: the leader counts the dead letters that it does not log on
 
   expect(lines.filter((line) => line.includes("is a dead letter"))).toHaveLength(100);
   expect(lines.slice(100)).toEqual([
-    'the queue "q" has 120 further dead letters whose process was lost',
-    'the queue "r" has 20 further dead letters whose process was lost',
+    'the queue "q" has 80 further dead letters whose process was lost',
+    'the queue "r" has 60 further dead letters whose process was lost',
   ]);
 });
 
@@ -135,12 +136,14 @@ test("store rule 130: the member finds all dates of format version 2, even if th
 
   await store.done(worker, 1);
   await store.fail(worker, 2);
+  // The clock of the member is now 5 seconds ahead of the cluster time.
+  store.store.time += 5_000;
 
   const dates = (await store.dead()).map(({ diedAt }) => diedAt);
   for (const state of ["done", "dead", "running"] as const)
     for (const { epoch = NaN, time, failures = [] } of await store.jobs("q", state))
       dates.push(epoch + time, ...failures.map((failure) => failure.time));
-  expect(dates).toEqual(Array.from({ length: 6 }, () => store.clock.wallTime()));
+  expect(dates).toEqual(Array.from({ length: 6 }, () => 5_000));
 });
 
 test("a job of format version 1 keeps no failures", async () => {
@@ -150,4 +153,14 @@ test("a job of format version 1 keeps no failures", async () => {
   await store.fail(await store.worker(), 1);
 
   expect(await store.jobs()).toMatchObject([{ error: "r", failures: undefined }]);
+});
+
+test("store rule 130: only a lease of format version 1 keeps the clock of its holder", async () => {
+  const state = new Coordination();
+  const old = await state.grant();
+
+  state.format.version = 2;
+
+  expect(state.leases.get(old)).toHaveProperty("epoch");
+  expect(state.leases.get(await state.grant())).not.toHaveProperty("epoch");
 });

@@ -3,6 +3,8 @@
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
 import { Deadlines } from "../../../src/store/state/deadlines.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { JobDates } from "../../../src/store/member/jobs/dates.ts";
 import { JobAnswers } from "../../../src/store/member/jobs/answers.ts";
 import { Jobs } from "../../../src/store/state/jobs/jobs.ts";
 import { Keys } from "../../../src/store/state/keys.ts";
@@ -28,7 +30,6 @@ export class Coordination {
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
   readonly format: { version: number } = { version: 1 };
-  readonly wallTime = { dateOf: (): undefined => undefined };
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly locks: Locks;
@@ -41,7 +42,7 @@ export class Coordination {
     const tables = new UndoableTables(given, () => Promise.resolve());
     this.#tables = tables;
     this.deadlines = new Deadlines(tables);
-    this.leases = new Leases(tables, this.deadlines);
+    this.leases = new Leases(tables, this.deadlines, this.format);
     this.keys = new Keys(tables, this.deadlines, this.leases, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
@@ -52,7 +53,13 @@ export class Coordination {
       onLoss: ignore,
       onQueue: ignore,
     });
-    this.answers = new JobAnswers(this.jobs, this.leases, new Notifier());
+    const dates = new JobDates(
+      this.format,
+      this.keys.expiries.wallTime,
+      systemClock,
+      () => this.time,
+    );
+    this.answers = new JobAnswers(this.jobs, this.leases, new Notifier(), dates);
   }
 
   /** Applies a command. */

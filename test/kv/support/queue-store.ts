@@ -1,5 +1,6 @@
 /** A state machine with short methods for queues and workers. */
 
+import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
 import type { KvResult } from "../../../src/store/protocol/commands.ts";
@@ -24,6 +25,15 @@ export type EnqueueOptions = Partial<Omit<EnqueueOperation, "type" | "id">>;
 
 type Answer<Type extends AnswerOfJobs["type"]> = Extract<AnswerOfJobs, { readonly type: Type }>;
 
+function methodsOf(clock: Clock): Omit<Clock, "wallTime"> {
+  return {
+    now: () => clock.now(),
+    setTimer: (ms, callback) => clock.setTimer(ms, callback),
+    defer: (callback) => clock.defer(callback),
+    soon: (callback) => clock.soon(callback),
+  };
+}
+
 /** By default, all methods use the queue "q". */
 export class QueueStore {
   readonly clock: ManualClock = new ManualClock();
@@ -33,7 +43,9 @@ export class QueueStore {
   #requests = 0;
 
   constructor(tables?: Tables) {
-    this.store = new TestStore(new KvMachine(tables, { clock: this.clock }));
+    // With this wall clock, the dates in answers are the same numbers as the cluster times.
+    const clock = { ...methodsOf(this.clock), wallTime: () => this.time };
+    this.store = new TestStore(new KvMachine(tables, { clock }));
     this.store.machine.onLeading(1);
   }
 

@@ -132,7 +132,7 @@ export class JobLookups {
   /** `now` is the cluster time of the answer in milliseconds. */
   #infoOf(job: JobStatus, now: number): KvJobInfo {
     const { id, state, key, priority, attempt, resultProblem, error, host, process, time } = job;
-    // Only members in format version 1, and those whose clocks have never agreed, leave it to the client to find the dates.
+    // Only members in format version 1 leave it to the client to find the dates.
     const latest = Math.max(now, state === "delayed" ? (job.addedAt ?? 0) : time);
     const { epoch = this.#leases.settings.clock.wallTime() - latest } = job;
     const dateOf = (moment: number | undefined): Date | undefined =>
@@ -151,9 +151,9 @@ export class JobLookups {
       resultProblem,
       error,
       stack: job.failures?.at(-1)?.stack,
-      failures: (job.failures ?? []).map(({ date, reason }) => ({
-        at: new Date(date),
-        error: reason,
+      failures: (job.failures ?? []).map((failure) => ({
+        at: new Date(failure.time),
+        error: failure.reason,
       })),
       addedAt: dateOf(job.addedAt),
       dueAt:

@@ -13,6 +13,7 @@ import type {
 import type { Leases } from "../../state/leases.ts";
 import { lengthOfJob, MAX_ANSWER_LENGTH } from "../../state/jobs/dead-letters.ts";
 import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
+import type { JobDates } from "./dates.ts";
 import { JobLookups } from "./lookups.ts";
 import type { JobsState } from "./lookups.ts";
 import { capacityOf, keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/records.ts";
@@ -24,6 +25,7 @@ type Subscribers = Table<readonly string[]>;
 export class JobAnswers {
   readonly #records: JobRecords;
   readonly #deadLetters: DeadLetters;
+  readonly #dates: JobDates;
   readonly #lookups: JobLookups;
   readonly #subscribers: Subscribers;
   readonly #notifier: Notifier;
@@ -33,10 +35,12 @@ export class JobAnswers {
     state: JobsState & { readonly topics: Subscribers },
     leases: Leases,
     notifier: Notifier,
+    dates: JobDates,
   ) {
+    this.#dates = dates;
     this.#records = state.records;
     this.#deadLetters = state.deadLetters;
-    this.#lookups = new JobLookups(state, leases, notifier);
+    this.#lookups = new JobLookups(state, leases, notifier, dates);
     this.#subscribers = state.topics;
     this.#notifier = notifier;
   }
@@ -53,9 +57,11 @@ export class JobAnswers {
         const deaths = this.#records.queues.get(query.queue)?.deaths ?? 0;
         if (query.wait && deaths <= query.after)
           return this.#notifier.wait(subjectOfDeadLetters(query.queue));
-        return this.#deadLetters
-          .list(query, deaths)
-          .then((list) => ({ type: "dead-letters", ...list }));
+        return this.#deadLetters.list(query, deaths).then(({ position, letters }) => ({
+          type: "dead-letters",
+          position,
+          letters: letters.map((letter) => this.#dates.ofLetter(letter)),
+        }));
       }
       case "subscriptions":
         return this.#listSubscriptions(query);

@@ -8,15 +8,14 @@ import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
 import type { FinishedJobs } from "../../state/jobs/finished.ts";
 import { keyOfJob } from "../../state/jobs/records.ts";
 import type { Job, JobRecords } from "../../state/jobs/records.ts";
-import type { WallTime } from "../../state/wall-time.ts";
 import { lengthOfFailures } from "../../state/jobs/failures.ts";
+import type { JobDates } from "./dates.ts";
 
 /** The state that the answers show. */
 export interface JobsState {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
-  readonly wallTime: Pick<WallTime, "dateOf">;
 }
 
 type Found<Type> = Omit<Extract<AnswerOfJobs, { readonly type: Type }>, "type" | "time">;
@@ -31,9 +30,11 @@ export class JobLookups {
   readonly #state: JobsState;
   readonly #leases: Leases;
   readonly #notifier: Notifier;
+  readonly #dates: JobDates;
 
   /** `notifier` must learn the key of each job that ends. */
-  constructor(state: JobsState, leases: Leases, notifier: Notifier) {
+  constructor(state: JobsState, leases: Leases, notifier: Notifier, dates: JobDates) {
+    this.#dates = dates;
     this.#state = state;
     this.#leases = leases;
     this.#notifier = notifier;
@@ -51,10 +52,10 @@ export class JobLookups {
     // A successor is cancelled together with the job before it.
     const isLast = live === undefined && finished?.state !== "done";
     if (finished !== undefined && (finished.index >= (since ?? 0) || isLast))
-      return { job: this.#dated(finished), since: undefined };
+      return { job: this.#dates.ofJob(finished), since: undefined };
     if (live !== undefined) return this.#notifier.wait(jobKey);
     const letter = this.#state.deadLetters.latest(queue, id);
-    return { job: letter && statusOfLetter(letter), since: undefined };
+    return { job: letter && statusOfLetter(this.#dates.ofLetter(letter)), since: undefined };
   }
 
   async list(query: QueryForJobs<"jobs">): Promise<Found<"jobs">> {
@@ -89,7 +90,10 @@ export class JobLookups {
 
   async *#letters(queue: string, after: number): AsyncGenerator<Listed> {
     for await (const [position, letter] of this.#state.deadLetters.after(queue, after))
-      yield [{ ...statusOfLetter(letter), isSuperseded: letter.isSuperseded }, String(position)];
+      yield [
+        { ...statusOfLetter(this.#dates.ofLetter(letter)), isSuperseded: letter.isSuperseded },
+        String(position),
+      ];
   }
 
   /** Reads all candidates at once, because their pages change with each command. */
@@ -98,7 +102,7 @@ export class JobLookups {
     let length = 0;
     for (const job of this.#state.finished.newest(queue, before)) {
       // `list` needs one more than it reads, to know that the list continues.
-      const count = found.push([this.#dated(job), String(job.position)]);
+      const count = found.push([this.#dates.ofJob(job), String(job.position)]);
       if (count > MAX_READ.jobs || length > MAX_READ.length) break;
       length += lengthOfStatus(job);
     }
@@ -112,18 +116,7 @@ export class JobLookups {
     const { host, process, epoch } = lease ?? {};
     const times = { time, at, addedAt: job.addedAt, epoch, failures: job.failures };
     const rest = { key, group, priority, attempt, report, error, host, process };
-    return this.#dated({ id, state: isWaiting ? "waiting" : state, data, ...times, ...rest });
-  }
-
-  /** Converts the cluster times of a job to dates, from format version 2 on, unless the clocks have never agreed. */
-  #dated(job: JobStatus): JobStatus {
-    const { wallTime } = this.#state;
-    const time = wallTime.dateOf(job.time);
-    if (time === undefined) return job;
-    const [addedAt, startedAt] = [job.addedAt, job.startedAt].map((each) =>
-      each === undefined ? undefined : wallTime.dateOf(each),
-    );
-    return { ...job, epoch: 0, time, addedAt, startedAt };
+    return this.#dates.ofJob({ id, state: isWaiting ? "waiting" : state, data, ...times, ...rest });
   }
 }
 

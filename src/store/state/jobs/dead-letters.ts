@@ -3,7 +3,7 @@
 import type { Table } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/protocol/responses.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
-import type { DeadLetter, DeadLetterList, QueryForJobs } from "../../protocol/jobs.ts";
+import type { DeadLetter, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Capacities } from "./capacity.ts";
@@ -30,8 +30,16 @@ interface Part {
   readonly last: number;
 }
 
+/** When a job has died: a cluster time, or a date in format version 1. */
+interface Death {
+  readonly time?: number;
+  readonly diedAt?: number;
+}
+
 /** A dead letter as it is stored. */
-type Letter = Omit<DeadLetter, "isSuperseded">;
+export type Letter = Omit<DeadLetter, "isSuperseded" | "diedAt"> & Death;
+
+type Listed = Letter & Pick<DeadLetter, "isSuperseded">;
 
 /** The dead letters with one id. */
 interface Namesakes {
@@ -72,9 +80,9 @@ export class DeadLetters {
 
   /**
    * Adds a dead letter. It replaces the previous one with its id if that has the same data, because a program that adds a job again and again
-   * would otherwise stop the queue. `diedAt`: the time in milliseconds since 1970.
+   * would otherwise stop the queue.
    */
-  add(queue: Queue, jobKey: string, job: Job, reason: string, diedAt: number): void {
+  add(queue: Queue, jobKey: string, job: Job, reason: string, death: Death): void {
     const { id, attempt, progress, saga, isUndoing, failures } = job;
     const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
     const previous = this.#letters.get(previousKey);
@@ -83,7 +91,7 @@ export class DeadLetters {
     this.#capacities.countDead(queue, job.group, 1);
     queue.dead += 1;
     queue.deaths += 1;
-    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, diedAt };
+    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, ...death };
     this.#letters.set(letterKey(queue.name, queue.deaths), {
       ...letter,
       report: job.report,
@@ -128,7 +136,7 @@ export class DeadLetters {
   }
 
   /** Iterates over the dead letters of a queue after a position, the oldest first. */
-  async *after(queue: string, after: number): AsyncGenerator<[position: number, DeadLetter]> {
+  async *after(queue: string, after: number): AsyncGenerator<[position: number, Listed]> {
     for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
       const isSuperseded = this.isSuperseded(keyOfJob(queue, letter.id), key);
       yield [positionOf(key), { ...letter, isSuperseded }];
@@ -166,8 +174,8 @@ export class DeadLetters {
   async list(
     { queue, after }: Pick<QueryForJobs<"dead-letters">, "queue" | "after">,
     deaths: number,
-  ): Promise<DeadLetterList> {
-    const letters: DeadLetter[] = [];
+  ): Promise<{ readonly position: number; readonly letters: readonly Listed[] }> {
+    const letters: Listed[] = [];
     let position = after;
     let length = 0;
     for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {

@@ -4,14 +4,14 @@ import { MAX_FAILURES } from "../../protocol/jobs.ts";
 import type { JobStatus } from "../../protocol/jobs.ts";
 import type { Job } from "./records.ts";
 
-/** Notes that the present attempt has failed. Only the last failure keeps its stack. */
-export function noteFailure(job: Job, reason: string, date: number): void {
+/** Notes that the present attempt has failed, at a cluster time. Only the last failure keeps its stack. */
+export function noteFailure(job: Job, reason: string, time: number): void {
   const earlier = (job.failures ?? [])
     .slice(1 - MAX_FAILURES)
-    .map((each) => ({ date: each.date, reason: each.reason }));
+    .map((each) => ({ time: each.time, reason: each.reason }));
   const { stack } = job;
   if (stack !== undefined) job.stack = undefined;
-  job.failures = [...earlier, { date, reason, ...(stack === undefined ? {} : { stack }) }];
+  job.failures = [...earlier, { time, reason, ...(stack === undefined ? {} : { stack }) }];
 }
 
 /** Returns the total length of the texts in the failures of a job. */

@@ -10,6 +10,7 @@ import type { ValueCodec } from "../../../raft/interfaces/tables.ts";
 import { MAX_KEPT_BYTES, MAX_KEPT_JOBS } from "../../protocol/jobs.ts";
 import type { FinishedState, JobStatus } from "../../protocol/jobs.ts";
 import { Deadlines } from "../deadlines.ts";
+import type { Format } from "../format.ts";
 import type { LeaseHolder } from "../leases.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
@@ -74,8 +75,10 @@ export class FinishedJobs {
   readonly #lists: Drafts<List>;
   readonly #heads: Drafts<Head>;
   readonly #pages: Drafts<FinishedJob[]>;
+  readonly #format: Pick<Format, "version">;
 
-  constructor(tables: UndoableTables) {
+  constructor(tables: UndoableTables, format: Pick<Format, "version">) {
+    this.#format = format;
     this.deadlines = new Deadlines(tables, "finished-deadlines");
     const copyOfList = (list: List): List => ({ ...list, pages: list.pages.slice() });
     const copyOfHead = (head: Head): Head => ({ ...head, ids: head.ids.slice() });
@@ -138,7 +141,7 @@ export class FinishedJobs {
       startedAt: job.state === "running" ? job.time : undefined,
       host: holder?.host,
       process: holder?.process,
-      epoch: holder?.epoch,
+      epoch: this.#format.version === 1 ? holder?.epoch : undefined,
       index: job.index,
       position: list.position,
       bytes,

@@ -45,7 +45,6 @@ import { QueueRemoval } from "./removal.ts";
 import { excuse, reasonOfSharedLoss, Suspects } from "./suspects.ts";
 import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
-import type { WallTime } from "../wall-time.ts";
 import { noteFailure } from "./failures.ts";
 
 /** Maximum number of queues that are subscribed to a topic. */
@@ -89,15 +88,12 @@ interface Context {
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly format: Pick<Format, "version">;
-  readonly wallTime: Pick<WallTime, "dateOf">;
 }
 
 export class Jobs {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
-  /** It knows no dates in format version 1, where members must answer like those of version 0.2.0. */
-  readonly wallTime: Context["wallTime"];
   /** The moments at which appointments become due, in milliseconds since 1970. */
   readonly appointments: Deadlines;
   /** The names of the queues that are subscribed to each topic. */
@@ -116,7 +112,7 @@ export class Jobs {
 
   constructor(
     tables: UndoableTables,
-    { deadlines, leases, format, wallTime }: Context,
+    { deadlines, leases, format }: Context,
     listener: JobListener,
   ) {
     this.#tables = tables;
@@ -124,7 +120,7 @@ export class Jobs {
     this.records = new JobRecords(tables);
     this.#capacities = new Capacities(tables, this.records);
     this.deadLetters = new DeadLetters(tables, this.#capacities);
-    this.finished = new FinishedJobs(tables);
+    this.finished = new FinishedJobs(tables, format);
     this.topics = tables.table("topics", plainCodec());
     this.appointments = new Deadlines(tables, "appointments");
     this.#backlog = new Backlog(this.records, deadlines, this.appointments);
@@ -134,7 +130,6 @@ export class Jobs {
     this.#removal = new QueueRemoval(tables, this.records);
     this.#leases = leases;
     this.#format = format;
-    this.wallTime = { dateOf: (time) => (format.version > 1 ? wallTime.dateOf(time) : undefined) };
     this.#listener = listener;
   }
 
@@ -551,7 +546,7 @@ export class Jobs {
         this.#fail(released, { reason: end.reason, isFinal: false, holder }, moment);
         break;
       case "dead":
-        this.#noteFailure(this.records.jobs.linked(jobKey), { reason: end.reason, holder }, moment);
+        this.#noteFailure(this.records.jobs.linked(jobKey), end.reason, moment);
         this.#bury(released, { reason: end.reason, isFinal: end.isFinal, holder }, moment);
         break;
       case "postponed":
@@ -592,7 +587,7 @@ export class Jobs {
       ? reasonOfSharedLoss(failure.reason, limits.maxAttempts)
       : failure.reason;
     job.error = reason;
-    this.#noteFailure(job, { ...failure, reason }, moment);
+    this.#noteFailure(job, reason, moment);
     this.#touched.add(queue.name);
     onFailure(queue, moment.time);
     const isExcused = isShared === true && excuse(job, limits.maxAttempts);
@@ -604,13 +599,8 @@ export class Jobs {
     this.#backlog.delay(queue, jobKey, job, timeAfter(moment, delayMs));
   }
 
-  #noteFailure(job: Job, { reason, holder }: Omit<Failure, "isFinal">, moment: Moment): void {
-    if (this.#format.version > 1) noteFailure(job, reason, this.#dateOf(moment, holder));
-  }
-
-  /** Uses the clock of the worker in format version 1, and if the clocks of the members have never agreed. */
-  #dateOf({ time }: Moment, holder: LeaseHolder | undefined): number {
-    return this.wallTime.dateOf(time) ?? (holder?.epoch ?? 0) + time;
+  #noteFailure(job: Job, reason: string, { time }: Moment): void {
+    if (this.#format.version > 1) noteFailure(job, reason, time);
   }
 
   /** Makes a job a dead letter. If it has progress that was not undone yet, the job first runs again to undo it, unless `isFinal` is set. */
@@ -626,7 +616,9 @@ export class Jobs {
       return this.#backlog.add(queue, jobKey, job, moment.time);
     }
     const fullReason = isFinal ? reason : reasonOfDeath(job, reason);
-    this.deadLetters.add(queue, jobKey, job, fullReason, this.#dateOf(moment, holder));
+    const { time } = moment;
+    const death = this.#format.version > 1 ? { time } : { diedAt: (holder?.epoch ?? 0) + time };
+    this.deadLetters.add(queue, jobKey, job, fullReason, death);
     this.finished.delete(queue.name, job.id);
     this.#listener.onDeadLetter(queue.name);
     this.#remove(released, moment);
