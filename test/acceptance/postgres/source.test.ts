@@ -153,7 +153,7 @@ test("two-phase rule 13: the work cannot release its connection, or use it after
 
 /** Sends SQL past the view that the work gets. */
 const bypass = (db: PoolClient, text: string) =>
-  Reflect.apply(Client.prototype.query, db, [text]) as Promise<unknown>;
+  Reflect.apply(Reflect.get(Client.prototype, "query"), db, [text]) as Promise<unknown>;
 
 test.each([
   "commit",
@@ -197,9 +197,9 @@ test.each(["commit", "commit and chain"])(
 
 test("two-phase rule 13: a transaction that the work has begun itself is not prepared", async () => {
   const { source } = await database();
-  const work = (db: PoolClient) => increment(db).then(() => bypass(db, "rollback and chain"));
+  const prepared = source.prepare("a", (db) => bypass(db, "rollback and chain"), never);
 
-  await expect(source.prepare("a", work, never)).rejects.toThrow("had already ended");
+  await expect(prepared).rejects.toThrow("had already ended");
 
   expect(await source.prepared()).toEqual([]);
 });
@@ -208,8 +208,8 @@ test("two-phase rule 13: the outcome is unknown if a commit is in flight when th
   const { source, count, untilWaiting } = await database();
   await source.prepare("a", increment, never);
   const stop = new AbortController();
-  const work = (db: PoolClient) =>
-    Promise.all([db.query("select 1"), bypass(db, "update counter set n = 7; commit"), hang(db)]);
+  const text = "update counter set n = 7; commit";
+  const work = (db: PoolClient) => Promise.all([db.query("select 1"), bypass(db, text), hang(db)]);
   const error = source.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
   await untilWaiting(1);
 
