@@ -67,11 +67,12 @@ export class Services {
     serveOwnClient(member.node, member.clock, new Board(memory, 1), far);
   }
 
-  /** Lets all services read a key whose write was just acknowledged. */
-  onWritten(key: string): void {
+  /** Lets all services read a key whose write was just acknowledged, and again after its lifetime. */
+  onWritten(key: string, ttlMs?: number): void {
     this.#keys = [...this.#keys.filter((each) => each !== key), key].slice(-MAX_KEYS);
     for (const service of this.#services.values())
-      this.#world.scheduler.after(1, KIND.timer, service.actor, () => this.#get(service, key));
+      for (const delayMs of ttlMs === undefined ? [0] : [0, ttlMs + 150])
+        service.clock.setTimer(delayMs, () => this.#get(service, key));
   }
 
   /** Returns the client of a random service, if there is any. */

@@ -5,7 +5,11 @@
 
 import type { FaultContext } from "./patterns.ts";
 import { drawLonePattern } from "./lone-patterns.ts";
-import { drawMemberChanges, withStaleConfiguration } from "./generate-members.ts";
+import {
+  drawMemberChanges,
+  withStaleConfiguration,
+  withStrandedLearner,
+} from "./generate-members.ts";
 import { drawReplacements } from "./generate-replacements.ts";
 import { LONGER_THAN_TIMEOUTS, PATTERNS, repeat } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
@@ -101,7 +105,8 @@ export function drawFaults(
       ...drawMemberChanges(rngOf, context),
       ...drawReplacements(rngOf, context),
     ];
-    return numbered(withStaleConfiguration(rngOf("stale configurations"), context, drafts));
+    const stranded = withStrandedLearner(rngOf("stranded learners"), context, drafts);
+    return numbered(withStaleConfiguration(rngOf("stale configurations"), context, stranded));
   }
   const alone = drawLonePattern(rngOf, context);
   if (alone !== undefined) return numbered(alone);

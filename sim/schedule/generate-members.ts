@@ -138,11 +138,6 @@ export function withStaleConfiguration(
     when: { type: "at", atMs: cutMs + delayMs },
     action,
   });
-  const endMs = cutMs + 8 * timeoutMs;
-  const later = drafts.flatMap(({ when, action }): readonly Draft[] => {
-    if (when.type === "at") return when.atMs < endMs ? [] : [{ when, action }];
-    return [{ when: { ...when, fromMs: Math.max(when.fromMs, endMs) }, action }];
-  });
   const restart: Action = { type: "crash", target: leader, downMs: 10 };
   return [
     at(-2 * timeoutMs, { type: "change-members", voters: setOf(voters), learners: 0, times: 1 }),
@@ -159,8 +154,39 @@ export function withStaleConfiguration(
     ...(rng.chance(300_000) ? [at(3 * timeoutMs, restart)] : []),
     at(5 * timeoutMs, { type: "propose", target: "leader", count }),
     at(7 * timeoutMs, { type: "propose", target: "leader", count: 1 }),
-    ...later,
+    ...laterThan(cutMs + 8 * timeoutMs, drafts),
   ];
+}
+
+/** A leader of three voters is cut off together with a learner, whose reads it must not confirm. Some seeds begin with this pattern. */
+export function withStrandedLearner(
+  rng: Rng,
+  { nodes, raft }: FaultContext,
+  drafts: readonly Draft[],
+): readonly Draft[] {
+  if (nodes < 4 || rng.chance(850_000)) return drafts;
+  const timeoutMs = raft.electionTimeoutMs ?? 500;
+  const [learner = 0, ...others] = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
+  const [leader = 0] = others;
+  const [voters, learners] = [setOf(others.slice(0, 3)), setOf([learner])];
+  const side = setOf([leader, learner]);
+  const at = (timeouts: number, action: Action): Draft => ({
+    when: { type: "at", atMs: timeouts * timeoutMs },
+    action,
+  });
+  return [
+    at(3, { type: "change-members", voters, learners, times: 1 }),
+    at(6, { type: "transfer", to: leader }),
+    at(8, { type: "partition", side, clients: false, forMs: 5 * timeoutMs }),
+    ...laterThan(13 * timeoutMs, drafts),
+  ];
+}
+
+function laterThan(endMs: number, drafts: readonly Draft[]): readonly Draft[] {
+  return drafts.flatMap(({ when, action }): readonly Draft[] => {
+    if (when.type === "at") return when.atMs < endMs ? [] : [{ when, action }];
+    return [{ when: { ...when, fromMs: Math.max(when.fromMs, endMs) }, action }];
+  });
 }
 
 /**
