@@ -395,10 +395,11 @@ function startNode({
   clock,
   rng,
 }: NodeParts): Promise<RaftNode> {
-  const { electionTimeoutMs, heartbeatIntervalMs, ...tuning } = schedule.raft;
+  const { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs, ...tuning } = schedule.raft;
   return RaftNode.start({
     electionTimeoutMs,
     heartbeatIntervalMs,
+    leaderGraceMs,
     tuning,
     id,
     ...place,

@@ -144,6 +144,9 @@ export function afterMove(
 function simplify(state: RaftState): void {
   if (state.role === "leader") return;
   if (!canHurry(state.options)) state.leader = undefined;
+  // A silent leader has the same effect as the move `peerGone`.
+  state.silenceDeadline = Infinity;
+  state.suspect = undefined;
   dropFromTail(state.log, state.log.durableIndex);
 }
 

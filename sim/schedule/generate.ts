@@ -159,7 +159,7 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
     ...(wanted === undefined ? {} : { founders }),
     durationMs,
     liveness: true,
-    raft,
+    raft: { ...raft, ...drawGrace(rng("grace"), raft) },
     snapshot,
     ...(isTiny ? { inbox: drawInbox(rng("inbox")) } : {}),
     network: drawNetwork(rng("network"), profile),
@@ -198,6 +198,11 @@ function withLeases(
 
 function drawSize(rng: Rng): number {
   return rng.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
+}
+
+/** In a fifth of the runs, followers are patient with their leader. */
+function drawGrace(rng: Rng, { electionTimeoutMs = 500 }: RaftSettings): RaftSettings {
+  return rng.chance(200_000) ? { leaderGraceMs: electionTimeoutMs / rng.pick([1, 2]) } : {};
 }
 
 function drawRaft(rng: Rng, profile: Profile, isTiny: boolean): RaftSettings {

@@ -59,7 +59,7 @@ export interface Schedule {
 
 /** Options of the core. */
 export type RaftSettings = RaftTuning &
-  Pick<MemberOptions, "electionTimeoutMs" | "heartbeatIntervalMs">;
+  Pick<MemberOptions, "electionTimeoutMs" | "heartbeatIntervalMs" | "leaderGraceMs">;
 
 export const PROFILES = [
   "default",

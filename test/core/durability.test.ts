@@ -257,7 +257,7 @@ test("a write with new entries also saves their commit index", () => {
 });
 
 test("rule 65: a server with a stuck disk does not start an election", () => {
-  const a = follower({ leader: "b", term: 1 }).hold("writes");
+  const a = follower({ leader: "b", term: 1, options: { leaderGraceMs: 100 } }).hold("writes");
   a.receive(from("b", 1).append({ terms: [1] }));
   a.advance(1000);
 

@@ -203,8 +203,8 @@ test.each([
   const before = a.raft.deadline;
   a.now += 50;
   a.receive(message);
-  expect(a.raft.deadline !== before).toBe(resets);
-  expect(a.raft.deadline).toBeGreaterThanOrEqual(resets ? a.now + ELECTION_MS : before);
+  expect(a.state.electionDeadline !== before).toBe(resets);
+  expect(a.state.electionDeadline).toBeGreaterThanOrEqual(resets ? a.now + ELECTION_MS : before);
 });
 
 test("rule 15: a leader that steps down waits for a full election timeout", () => {

@@ -111,7 +111,7 @@ describe("rule 109: wrong news does not depose a leader", () => {
   test("a message from the leader ends the hurry", () => {
     const a = tell(following(), "c").receive(from("c", 3).heartbeat());
     expect(a.state).toMatchObject({ role: "follower", leader: "c" });
-    expect(a.raft.deadline - a.now).toBeGreaterThanOrEqual(ELECTION_MS);
+    expect(a.state.electionDeadline - a.now).toBeGreaterThanOrEqual(ELECTION_MS);
     expect(grants(a)).toEqual([false, false]);
   });
 
@@ -221,6 +221,93 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
       expect(leaders(network.advance(2))).toContain("b2");
     },
   );
+});
+
+/** Lets time pass without a message, until the server gives up on its leader. Returns the time since the last message. */
+function patienceOf(a: Server): number {
+  while (a.state.leader !== undefined) a.timeOut();
+  return a.now - a.state.leaderContact;
+}
+
+const heartbeat = from("c", 3).heartbeat();
+
+describe("rule 120: followers hurry if their leader is silent", () => {
+  test.each(["abc", "abcde"])("the voters %s elect a leader after three heartbeats", (voters) => {
+    const network = withoutLeader(voters);
+    expect(leaders(network.advance(3 * HEARTBEAT_MS - 1))).toBe("a1");
+    expect(leaders(network.advance(1))).toBe("a1 b2");
+  });
+
+  test("a longer election timeout makes them wait longer", () => {
+    expect(patienceOf(following({ options: { electionTimeoutMs: 1000 } }))).toBe(300);
+  });
+
+  test.each([{ preVote: false }, { checkQuorum: false }])("with %j they do not", (options) => {
+    expect(patienceOf(following({ options }))).toBeGreaterThanOrEqual(ELECTION_MS);
+  });
+
+  test("a part of a long message ends the silence", () => {
+    const a = following().advance(25).step({ type: "receiving", from: "c" });
+    expect(patienceOf(a)).toBeGreaterThanOrEqual(25 + 3 * HEARTBEAT_MS);
+  });
+
+  test("a follower that has paused itself waits for one more heartbeat", () => {
+    const a = following();
+    a.now += 60;
+    expect(patienceOf(a)).toBe(60 + HEARTBEAT_MS);
+  });
+
+  test("a follower keeps its promise", () => {
+    expect(grants(promising().advance(ELECTION_MS - 1))).toEqual([false, false]);
+  });
+});
+
+describe("rule 121: followers learn how long a leader pauses", () => {
+  test.each([25, 45])("after a pause of %d ms they wait twice as long", (ms) => {
+    expect(patienceOf(following().advance(ms).receive(heartbeat))).toBeCloseTo(2 * ms, 1);
+  });
+
+  test("after a long pause they wait for their election timeout", () => {
+    const a = following().advance(60).receive(heartbeat);
+    expect(a.state.electionDeadline - a.now).toBe(patienceOf(a));
+  });
+
+  test("the pause of a leader that was replaced counts for its successor", () => {
+    const a = following().advance(40).receive(from("b", 4).heartbeat());
+    expect(patienceOf(a.advance(5).receive(heartbeat))).toBeCloseTo(2 * 45, 1);
+  });
+
+  test("a pause counts half after two minutes", () => {
+    const a = following().advance(40).receive(heartbeat);
+    a.now += 120_000;
+    expect(patienceOf(a.receive(heartbeat))).toBeCloseTo(40, 1);
+  });
+
+  test.each<readonly [string, (a: Server) => Server]>([
+    ["a restart", (a) => tell(a, "c").advance(45)],
+    ["a restart of a silent leader", (a) => tell(a.advance(45), "c")],
+    ["an outage", (a) => a.advance(2 * ELECTION_MS)],
+  ])("%s does not count", (_, interrupt) => {
+    expect(patienceOf(interrupt(following()).receive(heartbeat))).toBe(3 * HEARTBEAT_MS);
+  });
+});
+
+describe("rule 122: leaderGraceMs makes followers patient", () => {
+  test.each([10, 60, ELECTION_MS])("a leader that is gone has %d ms", (leaderGraceMs) => {
+    const a = tell(following({ options: { leaderGraceMs } }).advance(5), "c");
+    expect(grants(a)).toEqual([false, false]);
+    expect(patienceOf(a)).toBe(leaderGraceMs);
+  });
+
+  test("a silent leader has this time, too", () => {
+    expect(patienceOf(following({ options: { leaderGraceMs: 60 } }))).toBe(60);
+  });
+
+  test("a leader that returns in time stays", () => {
+    const network = new Network({ options: { leaderGraceMs: 60 } }).elect("a").isolate("a");
+    tellAll(network, "bc").advance(45).heal();
+    expect(leaders(network.advance(ELECTION_MS))).toBe("a1");
+  });
 });
 
 const promises = (a: Server): unknown[] => [

@@ -2,8 +2,8 @@
  * Leader election (sections 5.2 and 5.4.1) with PreVote (thesis 9.6). A server that has recently heard from a leader
  * does not vote: this is called stickiness (thesis 4.2.3).
  *
- * A follower that is told that its leader is gone hurries: it stops being sticky, and asks for pre-votes within milliseconds. The
- * news may be wrong, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
+ * A follower hurries if its leader is gone or silent: it stops being sticky, and asks for pre-votes within milliseconds. The
+ * leader may be alive, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
  */
 
 import { assert } from "./assert.ts";
@@ -15,11 +15,14 @@ import { hasQuorum } from "./quorum.ts";
 import type { Input } from "./ready.ts";
 import {
   armElectionTimer,
+  armSilenceTimer,
   becomeCandidate,
   becomeFollower,
   becomeLeader,
   becomePreCandidate,
   isHurrying,
+  mayHurry,
+  OVERDUE_HEARTBEATS,
   setElectionDeadline,
 } from "./role.ts";
 import { configurationOf, headerTo } from "./state.ts";
@@ -28,6 +31,12 @@ import type { NodeId } from "./types.ts";
 
 /** Time between the starts of two hurrying voters, as a part of the minimum election timeout. */
 const RANK_PART = 0.05;
+
+/** Minimum silence of a leader after which its followers hurry, as a part of the minimum election timeout. */
+const SILENCE_PART = 0.3;
+
+/** Time in milliseconds after which a past silence counts half. */
+const SILENCE_HALF_LIFE_MS = 120_000;
 
 /**
  * Starts the election timer. It expires at once if no other server can lead: this one is the only voter of the committed
@@ -69,22 +78,65 @@ export function onElectionTimeout(state: RaftState): void {
   }
 }
 
-/**
- * Hurries if `peer` is the leader of this follower. The voters start one after the other, in the order of their ids. Without PreVote
- * and stickiness this server does not hurry, because one broken link would then depose a leader.
- */
+/** Hurries if `peer` is the leader of this follower: at once, or when `leaderGraceMs` have passed since its last message. */
 export function onPeerGone(state: RaftState, peer: NodeId): void {
-  const { options, earlyPreVote } = state;
-  if (state.role !== "follower" || peer !== state.leader) return;
-  if (!options.preVote || !options.checkQuorum) return;
+  const isLeader = state.role === "follower" && peer === state.leader && mayHurry(state);
+  // The time that a process needs to restart says nothing about its pauses.
+  if (isLeader || peer === state.suspect?.id) state.suspect = { id: peer, since: -Infinity };
+  if (!isLeader) return;
+  state.silenceDeadline = state.leaderContact + state.options.leaderGraceMs;
+  checkSilence(state);
+}
 
+/**
+ * Suspects a leader whose heartbeats are overdue, and hurries if it stays silent. The second wait begins only now, so a follower does
+ * not take a pause of its own process for the silence of its leader.
+ */
+export function checkSilence(state: RaftState): void {
+  const { leader, now, options } = state;
+  if (leader === undefined || now < state.silenceDeadline) return;
+  if (state.suspect?.id === leader) return hurry(state, leader);
+
+  const overdueMs = OVERDUE_HEARTBEATS * options.heartbeatIntervalMs;
+  const limitMs = Math.max(
+    overdueMs + options.heartbeatIntervalMs,
+    SILENCE_PART * options.electionTimeoutMs,
+    options.leaderGraceMs,
+    2 * recentSilenceMs(state),
+  );
+  state.suspect = { id: leader, since: now - overdueMs };
+  state.silenceDeadline =
+    limitMs < options.electionTimeoutMs ? state.suspect.since + limitMs : Infinity;
+}
+
+/**
+ * Notes a message of `peer`, or a part of one. If it is the suspect, it has only paused, so this server becomes more patient. That is
+ * of no use for pauses that no election timeout outlasts.
+ */
+export function onSignOfLife(state: RaftState, peer: NodeId): void {
+  const { suspect, now, options } = state;
+  if (peer === state.leader) armSilenceTimer(state);
+  if (peer !== suspect?.id) return;
+  state.suspect = undefined;
+  const ms = now - suspect.since;
+  if (ms > recentSilenceMs(state) && ms < 2 * options.electionTimeoutMs)
+    state.longestSilence = { ms, at: now };
+}
+
+function recentSilenceMs({ longestSilence: { ms, at }, now }: RaftState): number {
+  return ms * 0.5 ** ((now - at) / SILENCE_HALF_LIFE_MS);
+}
+
+/** Gives up on the leader `peer`. The voters start one after the other, in the order of their ids. */
+function hurry(state: RaftState, peer: NodeId): void {
+  const { options, earlyPreVote } = state;
   const freeAt = Math.max(state.now, state.promisedUntil);
   const rank = otherVoters(state).filter((id) => id !== peer && id < options.id).length;
   state.leader = undefined;
   state.stickyUntil = state.promisedUntil;
   state.hurriesUntil = freeAt + options.electionTimeoutMs;
   setElectionDeadline(state, freeAt + rank * RANK_PART * options.electionTimeoutMs);
-  // Its sender got the same news a moment earlier, and still waits for a majority.
+  // Its sender gave up a moment earlier, and still waits for a majority.
   if (earlyPreVote !== undefined) onPreVote(state, earlyPreVote);
 }
 
@@ -199,7 +251,7 @@ export function onRequestVoteResponse(state: RaftState, message: RequestVoteResp
 
 /**
  * Whether to refuse a vote because there is a leader: this server itself, or one that it has heard from within
- * the minimum election timeout (thesis 4.2.3). Neither a new term nor a restart shortens that time, and `onPeerGone` only
+ * the minimum election timeout (thesis 4.2.3). Neither a new term nor a restart shortens that time, and `hurry` only
  * if no lease relies on it. A request from that leader is not refused, because a leader that asks for votes has stepped down.
  */
 export function isSticky(state: RaftState, candidate: NodeId): boolean {

@@ -6,8 +6,8 @@
 import type { NodeId } from "./types.ts";
 
 /**
- * The options of a core. `defaultRaftOptions` has a default for each option except `id` and `seed`. Times are positive
- * and at most one day, sizes are positive and at most 1 GiB.
+ * The options of a core. `defaultRaftOptions` has a default for each option except `id` and `seed`. Times are at most
+ * one day, sizes are positive and at most 1 GiB.
  */
 export interface RaftOptions {
   readonly id: NodeId;
@@ -21,6 +21,12 @@ export interface RaftOptions {
   readonly electionTimeoutMs: number;
   /** Time between the heartbeats of a leader (section 5.2). In milliseconds, default 50. */
   readonly heartbeatIntervalMs: number;
+  /**
+   * Minimum time without a message from the leader before a follower wants another one, even if the leader's connection has ended. In
+   * milliseconds, from 0 to `electionTimeoutMs`. With the default, 0, a follower gives up at once on a leader that refuses connections. It gives
+   * a silent leader 0.3 election timeouts, at least three heartbeats, and twice as long as a leader has recently paused.
+   */
+  readonly leaderGraceMs: number;
   /**
    * Whether a server asks if it can win before it starts an election, so that a returning server does not
    * disturb the leader (thesis 9.6). Default `true`.
@@ -68,6 +74,7 @@ export interface RaftOptions {
 export const defaultRaftOptions: Omit<RaftOptions, "id" | "seed"> = {
   electionTimeoutMs: 500,
   heartbeatIntervalMs: 50,
+  leaderGraceMs: 0,
   preVote: true,
   checkQuorum: true,
   maxAppendBytes: 128 * 1024,
@@ -128,6 +135,12 @@ export function validateRaftOptions(options: RaftOptions): string[] {
     problems.push(
       `electionTimeoutMs must be at least 3 x heartbeatIntervalMs (${3 * heartbeatIntervalMs}), ` +
         `not ${electionTimeoutMs}, because otherwise one lost heartbeat can start an election`,
+    );
+  }
+  const { leaderGraceMs: graceMs } = options;
+  if (!Number.isFinite(graceMs) || graceMs < 0 || graceMs > Math.max(0, electionTimeoutMs)) {
+    problems.push(
+      `leaderGraceMs must be a number from 0 to electionTimeoutMs (${electionTimeoutMs}), not ${format(graceMs)}`,
     );
   }
   return problems;

@@ -18,6 +18,7 @@ import { clone, createState, emptyOutbox, headerTo } from "./state.ts";
 import { commitOwnTerm } from "./commit.ts";
 import { onPersisted, sendAfterVote, takeWrite } from "./durability.ts";
 import {
+  checkSilence,
   isSticky,
   onElectionTimeout,
   onFound,
@@ -26,6 +27,7 @@ import {
   onPreVoteResponse,
   onRequestVote,
   onRequestVoteResponse,
+  onSignOfLife,
   onStart,
   onVoteDurable,
 } from "./election.ts";
@@ -85,8 +87,9 @@ export class Raft {
 
   /** The time at which the next `tick` is due, in milliseconds on the same clock as `now`. */
   get deadline(): number {
-    const { leadership, electionDeadline } = this.#state;
-    return leadership === undefined ? electionDeadline : leaderDeadline(leadership);
+    const { leadership, leader, electionDeadline, silenceDeadline } = this.#state;
+    if (leadership !== undefined) return leaderDeadline(leadership);
+    return leader === undefined ? electionDeadline : Math.min(electionDeadline, silenceDeadline);
   }
 
   /**
@@ -163,7 +166,7 @@ function handle(state: RaftState, input: Input): void {
       return onMessage(state, input.message);
     case "receiving":
       state.isReceiving ||= input.from === state.leader;
-      return undefined;
+      return onSignOfLife(state, input.from);
     case "peerGone":
       return onPeerGone(state, input.from);
     case "found":
@@ -204,8 +207,9 @@ function onTick(state: RaftState): void {
     // A read lease may have ended.
     commitOwnTerm(state);
     onLeaderTick(state, leadership);
-  } else if (state.now >= state.electionDeadline) {
-    onElectionTimeout(state);
+  } else {
+    checkSilence(state);
+    if (state.now >= state.electionDeadline) onElectionTimeout(state);
   }
 }
 
@@ -214,6 +218,7 @@ function onMessage(state: RaftState, message: Message): void {
     message.to === state.options.id,
     "the driver passes a message only to the server in its `to` field",
   );
+  onSignOfLife(state, message.from);
   if (settleTerm(state, message)) dispatch(state, message);
 }
 

@@ -21,7 +21,7 @@ export type Input =
   | { readonly type: "message"; readonly message: Message }
   /**
    * A part of a long message or of a snapshot has arrived from this member. Without this input, a leader whose entries need more
-   * than three election timeouts to arrive would step down.
+   * than three election timeouts to arrive would step down, and its followers would take it for silent.
    */
   | { readonly type: "receiving"; readonly from: NodeId }
   /**

@@ -25,6 +25,9 @@ const MAX_BACKOFF = 8;
 /** Factor for the election timeout of a server that hurries, so that a split vote costs little time. */
 const HURRIED_PART = 0.2;
 
+/** Number of heartbeat intervals without a message after which a follower suspects its leader. */
+export const OVERDUE_HEARTBEATS = 2;
+
 /** Makes this server a follower in `term`, which must be the current term or a higher one (section 5.1). */
 export function becomeFollower(state: RaftState, term: Term): void {
   if (term > state.currentTerm) {
@@ -61,6 +64,21 @@ export function followLeader(state: RaftState, leader: NodeId, time = 0): void {
   state.elections = 0;
   keepLeaderTime(state, time);
   armElectionTimer(state);
+  armSilenceTimer(state);
+}
+
+/** Starts to measure the silence of the leader anew, unless this server never acts before its election timeout. */
+export function armSilenceTimer(state: RaftState): void {
+  const { heartbeatIntervalMs, leaderGraceMs, electionTimeoutMs } = state.options;
+  const isWatched = mayHurry(state) && leaderGraceMs < electionTimeoutMs;
+  state.silenceDeadline = isWatched
+    ? state.now + OVERDUE_HEARTBEATS * heartbeatIntervalMs
+    : Infinity;
+}
+
+/** Without PreVote and stickiness a server does not hurry, because one broken link would then depose a leader. */
+export function mayHurry({ options }: RaftState): boolean {
+  return options.preVote && options.checkQuorum;
 }
 
 /** Starts to collect pre-votes. The term and the vote do not change (thesis 9.6). */
@@ -117,7 +135,7 @@ export function setElectionDeadline(state: RaftState, deadline: number): void {
   state.electionDeadline = Math.max(deadline, state.promisedUntil);
 }
 
-/** Whether this server has recently been told that its leader is gone, and knows no other one yet. */
+/** Whether this server has recently given up on its leader, and knows no other one yet. */
 export function isHurrying({ now, hurriesUntil }: RaftState): boolean {
   return now <= hurriesUntil;
 }

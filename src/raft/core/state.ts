@@ -64,6 +64,12 @@ export interface RaftState {
   promisedUntil: number;
   /** Up to this time, election timeouts are short because the leader is gone. `-Infinity` as soon as there is a leader again. */
   hurriesUntil: number;
+  /** When a follower next checks whether its leader is silent. It has no meaning while `leader` is unknown. */
+  silenceDeadline: number;
+  /** The last leader whose heartbeats were overdue, until it sends a message. `since` is `-Infinity` if it was reported as gone. */
+  suspect: { readonly id: NodeId; readonly since: number } | undefined;
+  /** The longest recent silence of a leader that was alive, and when it has ended. */
+  longestSilence: { readonly ms: number; readonly at: number };
   /** The last PreVote that was refused because of stickiness since the last message from a leader. */
   earlyPreVote: PreVote | undefined;
   /**
@@ -296,6 +302,9 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     stickyUntil: promisedUntil,
     promisedUntil,
     hurriesUntil: -Infinity,
+    silenceDeadline: Infinity,
+    suspect: undefined,
+    longestSilence: { ms: 0, at: now },
     earlyPreVote: undefined,
     leaderTime: { term: 0, time: 0 },
     votes: new Set(),

@@ -68,7 +68,7 @@ export interface NodeLimits {
   readonly maxCommandBytes: number;
 }
 
-type Timing = "electionTimeoutMs" | "heartbeatIntervalMs";
+type Timing = "electionTimeoutMs" | "heartbeatIntervalMs" | "leaderGraceMs";
 
 /** Options of the core that few programs need; see `RaftOptions`. */
 export type RaftTuning = Defaulted<Omit<RaftOptions, "id" | "seed" | Timing>>;
@@ -176,11 +176,18 @@ export const defaultNodeLimits: NodeLimits = {
 
 const count = integer(1);
 
+/** `validateRaftOptions` checks the values. */
+const timingRules: Rules<Timing> = {
+  electionTimeoutMs: anything,
+  heartbeatIntervalMs: anything,
+  leaderGraceMs: anything,
+};
+
 /** The names in `tuning`. `validateRaftOptions` checks the values, except for the limit of all transports. */
 const tuningRules: Rules = {
   ...Object.fromEntries(
     Object.keys(defaultRaftOptions)
-      .filter((name) => name !== "electionTimeoutMs" && name !== "heartbeatIntervalMs")
+      .filter((name) => !Object.hasOwn(timingRules, name))
       .map((name) => [name, anything]),
   ),
   maxAppendBytes: must(
@@ -237,8 +244,7 @@ const rules: Rules = {
     maxCommandBytes: integer(1, CARRIED_BYTES),
   }),
   verifyEveryMs: integer(0),
-  electionTimeoutMs: anything,
-  heartbeatIntervalMs: anything,
+  ...timingRules,
   tuning: group(tuningRules),
 };
 
@@ -255,10 +261,11 @@ export function settingsOf<Result, Query, Answer>(
   if (!isObject(options)) throwIfInvalid(problems);
   const { id, members = [], join = [], clusterId = "quorate" } = options;
   const { logger = silentLogger, clock = systemClock } = options;
-  const { electionTimeoutMs, heartbeatIntervalMs, tuning } = options;
+  const { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs, tuning } = options;
+  const timing = { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs };
   const random = typeof options.random === "function" ? options.random : systemRandom;
   const raft: RaftOptions = {
-    ...withDefaults({ ...tuning, electionTimeoutMs, heartbeatIntervalMs }, defaultRaftOptions),
+    ...withDefaults({ ...tuning, ...timing }, defaultRaftOptions),
     // The store id follows when the storage is open.
     id: `${id}/`,
     seed: Math.floor(random() * 2 ** 32),

@@ -33,7 +33,12 @@ export interface EmbedOptions
   extends
     Pick<
       MemberOptions,
-      "clusterId" | "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot" | "verifyEveryMs"
+      | "clusterId"
+      | "electionTimeoutMs"
+      | "heartbeatIntervalMs"
+      | "leaderGraceMs"
+      | "snapshot"
+      | "verifyEveryMs"
     >,
     Pick<FileStorageOptions, "quotaBytes" | "reserveBytes">,
     Pick<KvStoreOptions, "commandTimeoutMs" | "watchHistoryBytes">,
@@ -112,6 +117,7 @@ const rules: Rules<keyof EmbedOptions> = {
   clusterId: anything,
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
+  leaderGraceMs: anything,
   snapshot: anything,
   verifyEveryMs: anything,
   commandTimeoutMs: anything,
@@ -157,6 +163,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
       clusterId,
       electionTimeoutMs,
       heartbeatIntervalMs,
+      leaderGraceMs: given.leaderGraceMs,
       snapshot,
       verifyEveryMs,
     },

@@ -191,6 +191,13 @@ function withTuning(command: ReturnType<typeof withOptions>) {
     )
     .addOption(
       integerOption(
+        "--leader-grace <MS>",
+        "a member waits at least this long for a leader that is silent or refuses connections; at most the election timeout",
+        { ...DURATION, min: 0 },
+      ).default(0),
+    )
+    .addOption(
+      integerOption(
         "--snapshot-entries <N>",
         "number of log entries between two snapshots (default: 200000)",
         { min: 1, max },
@@ -277,6 +284,7 @@ export function declareSettings(command: Command): () => NodeSettings {
         clusterId,
         electionTimeoutMs: flags.electionTimeout,
         heartbeatIntervalMs: flags.heartbeatInterval,
+        leaderGraceMs: flags.leaderGrace,
         verifyEveryMs: flags.verifyEvery,
         // Keeps a tenth of the entries in the log for members that are slightly behind.
         snapshot: { everyEntries, keepEntries: everyEntries && Math.floor(everyEntries / 10) },
