@@ -33,8 +33,9 @@ async function answersTo(...chunks: readonly SnapshotChunk[]): Promise<readonly 
     drop: (id) => void staging.push(storage.dropSnapshot(id)),
   });
   for (const chunk of chunks) {
-    receiver.onChunk(chunk);
-    await Promise.all(staging);
+    const handle = (): void => receiver.onChunk(chunk, handle);
+    handle();
+    while (staging.length > 0) await Promise.all(staging.splice(0));
   }
   await storage.close();
   return answers;
@@ -54,4 +55,14 @@ test("an unfinished snapshot is replaced by a newer one of the same leader, or b
     chunkOf(9, 1),
   );
   expect(answers).toEqual(["5: 1", "9: 1", "5: 1", "5: 2", "9: 0"]);
+});
+
+test("rule 123: early chunks wait for their turn", async () => {
+  const answers = await answersTo(...[0, 3, 2, 3, 1].map((chunk) => chunkOf(9, chunk)));
+  expect(answers).toEqual(["9: 1", "9: 2", "9: 3", "9: 4"]);
+});
+
+test("rule 123: at most 32 chunks wait", async () => {
+  const late = Array.from({ length: 40 }, (_, at) => chunkOf(9, 40 - at));
+  expect((await answersTo(chunkOf(9, 0), ...late)).at(-1)).toBe("9: 33");
 });

@@ -151,7 +151,7 @@ export interface PeerIdentity {
   readonly formatVersion: number;
   /** The name of its state machine. */
   readonly stateMachine: string;
-  /** The kinds of messages that it understands: 2 from version 0.3.0 on. If it is missing, it counts as 1. */
+  /** The kinds of messages that it understands: 2 from version 0.3.0 on, which also takes several chunks of a snapshot at once. If it is missing, it counts as 1. */
   readonly revision?: number | undefined;
 }
 

@@ -15,8 +15,8 @@ export interface NodeContext extends Settings {
   readonly deliver: (message: Message) => void;
   /** Notes what another member says about itself, and connects to it. */
   readonly onPeer: (peer: PeerIdentity) => void;
-  /** Returns the address that another member has given for itself, if it has. */
-  readonly announcedAddress: (id: NodeId) => string | undefined;
+  /** Returns what another member has last said about itself, if anything. */
+  readonly introductionOf: (id: NodeId) => PeerIdentity | undefined;
   /** Returns whether the state of this member is wrong, or is being repaired. Other members get it only if an operator says so. */
   readonly isSuspended: () => boolean;
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */

@@ -151,7 +151,7 @@ export class Driver<Result, Query, Answer> {
       report: (input) => this.report(input),
       deliver: (message) => this.#deliver(message),
       onPeer: (peer) => this.onPeer(peer),
-      announcedAddress: (id) => this.members.announcedAddress(id),
+      introductionOf: (id) => this.members.introductionOf(id),
       isSuspended: () => this.#suspension !== undefined,
       track: (task) => this.#track(task),
     };
@@ -165,7 +165,6 @@ export class Driver<Result, Query, Answer> {
     this.verifier = new Verifier(context, {
       state: this.raft.state,
       stateIndex: () => this.#applier.index,
-      introductionOf: (id) => this.members.introductionOf(id),
       wantTurn: () => this.#wantTurn(),
     });
   }

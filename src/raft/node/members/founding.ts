@@ -161,8 +161,12 @@ export class Founder {
 
   #advance(): void {
     if (this.#stage !== "running") return;
-    const { announcedAddress, random, report, track } = this.#context;
-    const step = nextStep(this.#founding, () => randomId(random), announcedAddress);
+    const { introductionOf, random, report, track } = this.#context;
+    const step = nextStep(
+      this.#founding,
+      () => randomId(random),
+      (id) => introductionOf(id)?.address,
+    );
     switch (step.type) {
       case "record":
         this.#stage = "recording";

@@ -125,11 +125,6 @@ export class Members {
     return isShort ? { ...message, promise: true } : undefined;
   }
 
-  /** Returns the address that a member has announced last, if any. */
-  announcedAddress(id: NodeId): string | undefined {
-    return this.#announced.get(id)?.peer.address;
-  }
-
   /**
    * Returns the addresses that the leader, which is this member, writes to the log with the next change: its own, and the newest ones
    * of members that have announced theirs. `peers` is what the leader knows about the others.

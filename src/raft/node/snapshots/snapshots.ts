@@ -131,13 +131,14 @@ export class Snapshots {
   }
 
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
-    if (this.#lostState.wants(message)) return this.#receiver.onChunk(message);
+    const retry = (): void => this.onChunk(message, state);
+    if (this.#lostState.wants(message)) return this.#receiver.onChunk(message, retry);
     // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
     // sending its state, although this one has received it from another member.
     if (message.from !== state.leader || message.term !== state.currentTerm)
       return state.leader === undefined ? undefined : this.#refuse(message);
     if (message.snapshot.lastIncluded.index > state.commitIndex)
-      return this.#receiver.onChunk(message);
+      return this.#receiver.onChunk(message, retry);
     // This member has all these entries. The core tells the leader, and no chunk is needed.
     this.#refuse(message);
     const { from, to, term, snapshot } = message;
@@ -272,6 +273,7 @@ export class Snapshots {
   stop(): void {
     this.#taker.stop();
     this.#lostState.stop();
+    this.#receiver.stop();
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Both ends of the transfer of a snapshot, chunk by chunk (figure 13). The next chunk is sent when the last one is on the receiver's
- * disk, so a snapshot never fills the queue that heartbeats share.
+ * Both ends of the transfer of a snapshot, chunk by chunk (figure 13). The receiver confirms each chunk when it is on its disk. Several
+ * chunks can be in flight, so that the round trip does not limit the rate.
  */
 
 import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
@@ -21,14 +21,26 @@ const MAX_ATTEMPTS = 5;
 /** Maximum time to wait for a response, as a multiple of the election timeout, which is the minimum. */
 const MAX_PATIENCE = 8;
 
+/** Maximum number of chunks in flight, which take 4 MiB of memory on each side. */
+const MAX_WINDOW = 32;
+
 interface Addressed {
   readonly peer: NodeId;
   readonly term: Term;
   readonly snapshot: SnapshotMeta;
 }
 
+/** A chunk that the receiver has not confirmed yet. */
+interface Unconfirmed {
+  readonly message: SnapshotChunk;
+  /** When it was sent. `undefined` after a timeout, because a response may then belong to any copy. */
+  sentAt: number | undefined;
+  /** Number of chunks that were in flight then, including this one. */
+  readonly inFlight: number;
+}
+
 /**
- * Sends the current state to another member. A chunk without a response is sent again. Earlier chunks are not kept: a transfer that has
+ * Sends the current state to another member. A chunk without a response is sent again. Confirmed chunks are not kept: a transfer that has
  * failed is replaced by one with a newer state.
  */
 export class SnapshotSender {
@@ -36,17 +48,23 @@ export class SnapshotSender {
   readonly #context: NodeContext;
   readonly #onEnd: (delivered: boolean) => void;
   readonly #chunks: AsyncGenerator<Uint8Array, void>;
-  /** The chunk after the one that is being sent. It is read in advance, because each message says whether it is the last one. */
+  /** The chunk after the last one that was sent. It is read in advance, because each message says whether it is the last one. */
   #following: IteratorResult<Uint8Array, void> | undefined;
-  #attempts = 0;
-  #sentBytes = 0;
+  #isReading = false;
+  #sentChunks = 0;
+  /** Oldest first. */
+  readonly #unconfirmed: Unconfirmed[] = [];
+  /** Number of chunks that may be in flight. */
+  #window = 1;
+  /** The shortest time from a chunk to its response. */
+  #fastestMs = Infinity;
+  /** Number of timeouts since the last progress. */
+  #timeouts = 0;
   /**
    * Time to wait for the next response. It doubles after each timeout, because on a slow line the chunk may still be on its
    * way, and every copy delays the next one. It halves with each response.
    */
   #patienceMs: number;
-  /** The message that waits for a response. `undefined` while a chunk is read. */
-  #message: SnapshotChunk | undefined;
   #timer: Timer | undefined;
   #ended = false;
 
@@ -60,7 +78,7 @@ export class SnapshotSender {
     this.#onEnd = onEnd;
     this.#patienceMs = context.raft.electionTimeoutMs;
     this.#chunks = snapshotChunks(context.stateMachine, this.index, () => !this.#ended);
-    context.track(this.#readAndSend(0));
+    context.track(this.#fillWindow());
   }
 
   /** Log index of the snapshot. */
@@ -70,21 +88,24 @@ export class SnapshotSender {
 
   /** Size in bytes of the snapshot up to the last chunk that was sent. */
   get sentBytes(): number {
-    return this.#sentBytes;
+    return this.#sentChunks * MAX_CHUNK_BYTES;
   }
 
   onResponse({ snapshotId, next }: SnapshotChunkResponse): void {
     if (this.#ended || snapshotId !== this.#addressed.snapshot.id) return;
     if (next === 0) return this.end(false);
-    const message = this.#message;
-    // Any other response is late, or a copy.
-    if (message?.chunk !== next - 1) return;
-    if (message.done) return this.end(true);
-    this.#timer?.cancel();
+    const at = this.#unconfirmed.findIndex(({ message }) => message.chunk === next - 1);
+    const last = this.#unconfirmed.splice(0, at + 1).at(-1);
+    // The response is late, or a copy.
+    if (last === undefined) return;
+    if (last.message.done) return this.end(true);
+    this.#adaptWindow(last);
     this.#patienceMs = Math.max(this.#context.raft.electionTimeoutMs, this.#patienceMs / 2);
-    this.#attempts = 0;
-    this.#message = undefined;
-    this.#context.track(this.#readAndSend(next));
+    this.#timeouts = 0;
+    // A broken connection loses all chunks in flight. They must not need a timeout each.
+    if (last.sentAt === undefined) this.#repeatOldest();
+    this.#restartTimer();
+    if (!this.#isReading) this.#context.track(this.#fillWindow());
   }
 
   /** Stops sending. Calls after the first have no effect. */
@@ -92,32 +113,70 @@ export class SnapshotSender {
     if (this.#ended) return;
     this.#ended = true;
     this.#timer?.cancel();
+    this.#unconfirmed.length = 0;
     // Does not reject, because errors of the state machine are ignored from now on.
     void this.#chunks.return();
     this.#onEnd(delivered);
   }
 
-  async #readAndSend(chunk: number): Promise<void> {
-    const current = this.#following ?? (await this.#chunks.next());
-    this.#following = await this.#chunks.next();
-    if (this.#ended || current.done === true) return;
-    const { peer, term, snapshot } = this.#addressed;
-    const header = { type: "SnapshotChunk", from: this.#context.raft.id, to: peer, term } as const;
-    const done = this.#following.done === true;
-    this.#message = { ...header, snapshot, chunk, data: current.value, done };
-    this.#sentBytes = (chunk + 1) * MAX_CHUNK_BYTES;
-    this.#send(this.#message);
+  /**
+   * Chooses the window with which chunks wait for about one heartbeat interval on their way, like TCP Vegas (Brakmo and Peterson,
+   * 1995). A window that grew until a timeout would fill the buffers of a slow line, and heartbeats would wait behind megabytes.
+   */
+  #adaptWindow({ sentAt, inFlight }: Unconfirmed): void {
+    const { clock, raft, introductionOf } = this.#context;
+    // A member of 0.2.0 drops the chunks that arrive while it writes.
+    if (sentAt === undefined || (introductionOf(this.#addressed.peer)?.revision ?? 1) < 2) return;
+    const tookMs = clock.now() - sentAt;
+    this.#fastestMs = Math.min(this.#fastestMs, tookMs);
+    const wantedMs = Math.min(
+      this.#fastestMs + raft.heartbeatIntervalMs,
+      raft.electionTimeoutMs / 2,
+    );
+    this.#window = Math.min(MAX_WINDOW, Math.ceil(inFlight * Math.min(2, wantedMs / tookMs)));
   }
 
-  #send(message: SnapshotChunk): void {
-    if (this.#attempts === MAX_ATTEMPTS) return this.end(false);
-    this.#attempts += 1;
-    const { transport, clock, raft } = this.#context;
-    transport.send(message);
-    this.#timer = clock.setTimer(this.#patienceMs, () => {
-      this.#patienceMs = Math.min(MAX_PATIENCE * raft.electionTimeoutMs, 2 * this.#patienceMs);
-      this.#send(message);
-    });
+  async #fillWindow(): Promise<void> {
+    const { clock, raft, transport } = this.#context;
+    const { peer, term, snapshot } = this.#addressed;
+    const header = { type: "SnapshotChunk", from: raft.id, to: peer, term, snapshot } as const;
+    this.#isReading = true;
+    while (this.#unconfirmed.length < this.#window) {
+      const current = this.#following ?? (await this.#chunks.next());
+      this.#following = await this.#chunks.next();
+      if (this.#ended || current.done === true) break;
+      const done = this.#following.done === true;
+      const message = { ...header, chunk: this.#sentChunks, data: current.value, done };
+      const inFlight = this.#unconfirmed.length + 1;
+      this.#unconfirmed.push({ message, sentAt: clock.now(), inFlight });
+      this.#sentChunks += 1;
+      if (inFlight === 1) this.#restartTimer();
+      transport.send(message);
+    }
+    this.#isReading = false;
+  }
+
+  #restartTimer(): void {
+    this.#timer?.cancel();
+    if (this.#unconfirmed.length === 0) return;
+    this.#timer = this.#context.clock.setTimer(this.#patienceMs, () => this.#onTimeout());
+  }
+
+  /** Repeats only the oldest chunk, because the line may be slow. */
+  #onTimeout(): void {
+    this.#timeouts += 1;
+    if (this.#timeouts === MAX_ATTEMPTS) return this.end(false);
+    const { electionTimeoutMs } = this.#context.raft;
+    this.#patienceMs = Math.min(MAX_PATIENCE * electionTimeoutMs, 2 * this.#patienceMs);
+    this.#window = 1;
+    for (const each of this.#unconfirmed) each.sentAt = undefined;
+    this.#repeatOldest();
+    this.#restartTimer();
+  }
+
+  #repeatOldest(): void {
+    const [oldest] = this.#unconfirmed;
+    if (oldest !== undefined) this.#context.transport.send(oldest.message);
   }
 }
 
@@ -145,6 +204,8 @@ interface Incoming {
   /** Number of durable chunks. */
   next: number;
   isComplete: boolean;
+  /** The chunks that have arrived before their turn, by number. Each function handles its chunk anew. */
+  readonly early: Map<number, () => void>;
 }
 
 /**
@@ -169,17 +230,23 @@ export class SnapshotReceiver {
     return this.#incoming?.isComplete === false;
   }
 
-  /** Handles a chunk of the current term with entries that this member does not have. */
-  onChunk(message: SnapshotChunk): void {
-    // The sender waits for the response, so another chunk is a copy. If it is not, it will be sent again.
-    if (this.#isWriting) return;
+  /**
+   * Handles a chunk of the current term with entries that this member does not have. If the chunk is early, `retry` is called when its
+   * turn has come. The caller must then check it again, because the term may have changed.
+   */
+  onChunk(message: SnapshotChunk, retry: () => void): void {
     const { chunk, snapshot, term } = message;
     const { id, lastIncluded } = snapshot;
+    const ahead = id === this.#incoming?.id ? chunk - this.#incoming.next : 0;
+    if (ahead > 0 && ahead < MAX_WINDOW) return void this.#incoming?.early.set(chunk, retry);
+    // This chunk is a copy, or it will be sent again.
+    if (this.#isWriting) return;
     if (id !== this.#incoming?.id && chunk === 0) {
       // Each snapshot of one leader has a higher index than the one before, so this chunk is late.
       if (term === this.#incoming?.term && lastIncluded.index < this.#incoming.index) return;
       this.#discard();
-      this.#incoming = { id, index: lastIncluded.index, term, next: 0, isComplete: false };
+      const { index } = lastIncluded;
+      this.#incoming = { id, index, term, next: 0, isComplete: false, early: new Map() };
       this.#options.onBegin?.(message);
     }
     const incoming = this.#incoming;
@@ -204,6 +271,11 @@ export class SnapshotReceiver {
     if (incoming.index <= commitIndex) this.#discard();
   }
 
+  /** Drops the chunks that wait for their turn. */
+  stop(): void {
+    this.#incoming?.early.clear();
+  }
+
   #discard(): void {
     const incoming = this.#incoming;
     this.#incoming = undefined;
@@ -221,6 +293,9 @@ export class SnapshotReceiver {
     incoming.isComplete = done;
     this.#respond(message, incoming.next);
     if (done) this.#options.onComplete({ type: "InstallSnapshot", from, to, term, snapshot });
+    const retry = incoming.early.get(incoming.next);
+    incoming.early.delete(incoming.next);
+    retry?.();
   }
 
   #respond(message: SnapshotChunk, next: number): void {

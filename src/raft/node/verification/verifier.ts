@@ -10,11 +10,7 @@ import { verificationRule } from "../../codec/verification.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex, NodeId } from "../../core/types.ts";
 import type { RaftError } from "../../errors.ts";
-import type {
-  ChecksumRequest,
-  PeerIdentity,
-  VerificationMessage,
-} from "../../interfaces/transport.ts";
+import type { ChecksumRequest, VerificationMessage } from "../../interfaces/transport.ts";
 import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
 import type { Verification } from "../../interfaces/verification.ts";
 import { verificationChannel } from "../../util/channels.ts";
@@ -28,8 +24,6 @@ import { describeVerification, verdictFor } from "./verdict.ts";
 interface VerifierHost {
   readonly state: Readonly<RaftState>;
   readonly stateIndex: () => LogIndex;
-  /** Returns the last introduction of another member. */
-  readonly introductionOf: (id: NodeId) => PeerIdentity | undefined;
   readonly wantTurn: () => void;
 }
 
@@ -211,7 +205,7 @@ export class Verifier {
   /** Older members close the connection if they get these messages. */
   #obstacleOf(id: NodeId): string | undefined {
     if (id === this.#context.raft.id) return undefined;
-    const introduction = this.#host.introductionOf(id);
+    const introduction = this.#context.introductionOf(id);
     if (introduction === undefined) return "it does not respond";
     return (introduction.revision ?? 1) < 2 ? "it runs an older version of quorate" : undefined;
   }
