@@ -33,7 +33,7 @@ class SocketCluster {
   readonly nodes: JournalNode[] = [];
   readonly transports = new Map<string, ProxiedTransport>();
 
-  static async start(size: number, hasTls = false): Promise<SocketCluster> {
+  static async start(size: number, hasTls = false, leaderGraceMs = 0): Promise<SocketCluster> {
     const cluster = new SocketCluster();
     const { clock, nodes, transports } = cluster;
     const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`);
@@ -48,7 +48,7 @@ class SocketCluster {
       for (const other of ids) transport.proxies.set(other, await TcpProxy.start());
       transports.set(id, transport);
       const parts = { stateMachine: new Journal(), storage: memoryStorage(), transport };
-      nodes.push(await RaftNode.start({ id, members, ...parts, clock, random }));
+      nodes.push(await RaftNode.start({ id, members, ...parts, clock, random, leaderGraceMs }));
     }
     for (const { proxies } of transports.values())
       for (const [id, proxy] of proxies) proxy.target = transports.get(id)?.address;
@@ -159,5 +159,26 @@ test.each([3, 5])(
     const afterWrite = await read();
 
     expect([withLease, afterWrite]).toEqual([expect.any(Number), "refused"]);
+  },
+);
+
+test.each([
+  [0, true],
+  [ELECTION_TIMEOUT_MS, false],
+])(
+  "with a leaderGraceMs of %i, a sidecar of the leader that is away for 100 ms causes an election: %s",
+  async (leaderGraceMs, isReplaced) => {
+    const cluster = await SocketCluster.start(3, false, leaderGraceMs);
+    const { leader } = await cluster.write();
+    const { currentTerm } = leader.state;
+    const proxies = cluster.proxiesOf(leader.id);
+    const targets = proxies.map(({ target }) => target);
+
+    for (const proxy of proxies) proxy.cut();
+    await cluster.pass(100);
+    for (const [at, proxy] of proxies.entries()) proxy.target = targets[at];
+    await cluster.pass(2 * ELECTION_TIMEOUT_MS);
+
+    expect(cluster.nodes.some(({ state }) => state.currentTerm > currentTerm)).toBe(isReplaced);
   },
 );

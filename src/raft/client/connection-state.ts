@@ -7,6 +7,7 @@ import { MAX_ITEMS_PER_FRAME } from "../protocol/responses.ts";
 import type { ClientConnection, OutgoingRequest } from "./connection.ts";
 import type { TimelineCheck } from "./known-cluster.ts";
 import type { RequestOwner } from "./operation.ts";
+import type { SuccessorWatch } from "./successor.ts";
 
 /**
  * A command without an effect, because log entry 1 never opens a session. Its answer shows whether a node only lags. Unlike a read, it is
@@ -20,6 +21,7 @@ const PROBE: RequestBody = {
 export class ConnectionState {
   readonly connection: ClientConnection<RequestOwner>;
   readonly check: TimelineCheck;
+  readonly watch: SuccessorWatch;
   /** The reason why the node must not receive commands and queries. */
   mismatch: RaftError | undefined;
   /** The error of a response that makes the client move to another node. It moves at the end of the current frame. */
@@ -30,14 +32,24 @@ export class ConnectionState {
   readonly #unanswered = new Set<"ping" | "check">();
   #isBusy = false;
 
-  constructor(connection: ClientConnection<RequestOwner>, check: TimelineCheck) {
+  constructor(
+    connection: ClientConnection<RequestOwner>,
+    check: TimelineCheck,
+    watch: SuccessorWatch,
+  ) {
     this.connection = connection;
     this.check = check;
+    this.watch = watch;
+  }
+
+  send(outgoing: readonly OutgoingRequest<RequestOwner>[]): void {
+    this.connection.send(outgoing);
+    this.watch.onSent();
   }
 
   /** Sends a ping, unless one is in flight. */
   ping(body: RequestBody): void {
-    if (this.#begin("ping")) this.connection.send([{ owner: "ping", body }]);
+    if (this.#begin("ping")) this.send([{ owner: "ping", body }]);
   }
 
   /** Returns the request for the check of the timeline, unless it is in flight. */

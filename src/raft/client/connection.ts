@@ -96,6 +96,8 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   #timer: Timer | undefined;
   /** When the oldest request was last answered, or a part of a large frame has arrived. */
   #progressAt = -Infinity;
+  /** When the last frame has arrived. */
+  #frameAt = -Infinity;
   /** When a ping was last asked for, and when one was last answered. */
   #pingedAt = -Infinity;
   #aliveAt = -Infinity;
@@ -158,6 +160,12 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     return this.#connection !== undefined && !this.ended;
   }
 
+  /** Since when the node has sent no byte although it owes an answer. `undefined` if it owes none. */
+  get silentSince(): number | undefined {
+    const oldest = this.#inFlight.get(this.#inFlight.lowest);
+    return oldest && Math.max(oldest.sentAt, this.#progressAt, this.#frameAt);
+  }
+
   get bytesInFlight(): number {
     return this.#bytesInFlight;
   }
@@ -206,6 +214,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   onFrame(frame: Uint8Array): void {
     if (this.ended) return;
     const oldest = this.#inFlight.lowest;
+    this.#frameAt = this.#clock.now();
     let isAnswer = false;
     try {
       for (const response of decodeResponses(frame)) {
@@ -220,7 +229,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
       this.close(new RaftError("RAFT_BAD_FRAME", messageOf(cause), { cause }));
       return;
     }
-    if (this.#inFlight.lowest > oldest) this.#progressAt = this.#clock.now();
+    if (this.#inFlight.lowest > oldest) this.#progressAt = this.#frameAt;
     if (isAnswer) this.#events.onFrameEnd();
   }
 
@@ -289,7 +298,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
 }
 
 /** After a pause of this process, timers run before the client reads what has arrived meanwhile. These timers run after that. */
-function lateTimers(clock: Clock): Pick<Clock, "setTimer"> {
+export function lateTimers(clock: Clock): Pick<Clock, "setTimer"> {
   return {
     setTimer(delayMs, callback) {
       let isCancelled = false;

@@ -50,6 +50,7 @@ import type {
 import { bodyBytes } from "../protocol/requests.ts";
 import type { RequestBody } from "../protocol/requests.ts";
 import { SessionManager } from "./session.ts";
+import { SuccessorWatch } from "./successor.ts";
 import { sessionResultFrom } from "../protocol/sessions.ts";
 import type { RefusalReason } from "../protocol/sessions.ts";
 
@@ -179,6 +180,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     const { stateMachine } = this.#settings;
     const mismatch = wrongStateMachine(this.#endpoints.current, cluster, stateMachine);
     this.#current.mismatch = mismatch;
+    this.#current.watch.onSender(cluster.sender, this.#endpoints.current);
     // A client without the option can still ask for the status, and change the members.
     if (mismatch !== undefined && stateMachine !== undefined) return mismatch;
     const refusal = this.#endpoints.onCluster(cluster);
@@ -415,6 +417,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     return mustCancel || calls.queue.size + polls.queue.size + waiters.queue.size > 0;
   }
 
+  get #needsLeader(): boolean {
+    return this.#unsettled().some(({ request }) => !isForAnyNode(request));
+  }
+
   get #connection(): ClientConnection<RequestOwner> | undefined {
     return this.#current.connection.isOpen ? this.#current.connection : undefined;
   }
@@ -440,7 +446,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     let bytes = connection.bytesInFlight;
     for (const lane of this.#allLanes)
       if (lane.pause === undefined) bytes = this.#take(lane, outgoing, bytes);
-    if (outgoing.length > 0) connection.send(outgoing);
+    if (outgoing.length > 0) this.#current.send(outgoing);
   }
 
   /** Moves requests from the queue of a lane to `outgoing`, as far as there is room. Returns the new number of bytes in flight. */
@@ -543,7 +549,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #newState(): ConnectionState {
     const answerMs = this.#endpoints.answerMs(this.#settings.attemptTimeoutMs);
     const connection = new ClientConnection<RequestOwner>(this, this.#clock, answerMs);
-    return new ConnectionState(connection, new TimelineCheck(this.#cluster));
+    const needsLeader = (): boolean => this.#needsLeader;
+    const watch = new SuccessorWatch(connection, this.#settings, this.#cluster, needsLeader);
+    return new ConnectionState(connection, new TimelineCheck(this.#cluster), watch);
   }
 
   async #dial(): Promise<void> {
@@ -583,8 +591,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #moveOn(error: RaftError): void {
     if (this.#closed) return;
     this.#lastError = error;
-    const needsLeader = this.#unsettled().some(({ request }) => !isForAnyNode(request));
-    this.#endpoints.moveTo(error, needsLeader);
+    this.#endpoints.moveTo(error, this.#needsLeader);
     const isFull = error.code === "RAFT_OVERLOADED";
     if (this.#moves >= (isFull ? 1 : QUICK_MOVES)) this.#wait(isFull);
     this.#moves += 1;

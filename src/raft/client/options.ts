@@ -1,5 +1,7 @@
 /** The options of clients and of their calls, with their defaults and checks. */
 
+import type { Term } from "../core/types.ts";
+import type { LeaderHint } from "../errors.ts";
 import { addressFrom } from "../util/address.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
@@ -56,8 +58,8 @@ export interface ClientOptions {
    * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
    * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. After a move
    * to another node, each step of opening the connection has twice the time. From the second timeout in a row, each new connection gets
-   * twice as long for its answers as the last one, up to eight times this time. Default 1000, by when members with the default
-   * election timeout have replaced a silent leader.
+   * twice as long for its answers as the last one, up to eight times this time. After a tenth of this time without a byte, the
+   * client asks another member, and moves at once if there is a new leader. Default 1000.
    */
   readonly attemptTimeoutMs?: number | undefined;
   /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no wait. Default 20. */
@@ -78,6 +80,14 @@ export interface ClientOptions {
    * @internal
    */
   readonly maxInFlight?: number | undefined;
+  /**
+   * Resolves when a member next to this client knows a leader of a higher term, and rejects when `signal` aborts. By default, the client
+   * connects to another member to find that out.
+   *
+   * @internal
+   */
+  readonly leaderAfter?:
+    ((term: Term, signal: AbortSignal) => Promise<{ term: Term; leader: LeaderHint }>) | undefined;
 }
 
 /** Options for a single call of a client. */
@@ -107,11 +117,10 @@ export type ConnectOptions = string | readonly string[] | ClientOptions;
 
 /** All options with their defaults. */
 export type ClientSettings = {
-  readonly [Name in Exclude<keyof ClientOptions, "stateMachine" | "endpoints">]-?: Exclude<
-    ClientOptions[Name],
-    undefined
-  >;
-} & Pick<ClientOptions, "stateMachine"> & { readonly endpoints: readonly string[] };
+  readonly [
+    Name in Exclude<keyof ClientOptions, "stateMachine" | "leaderAfter" | "endpoints">
+  ]-?: Exclude<ClientOptions[Name], undefined>;
+} & Pick<ClientOptions, "stateMachine" | "leaderAfter"> & { readonly endpoints: readonly string[] };
 
 const addressesRule = listOf(
   "addresses",
@@ -135,6 +144,7 @@ const rules: Rules<keyof ClientOptions> = {
   retryMaxMs: milliseconds,
   maxPending: integer(1),
   maxInFlight: integer(1),
+  leaderAfter: anyFunction,
   stateMachine: identifier,
 };
 
@@ -165,12 +175,13 @@ export function clientSettingsOf(
     typeof given === "string" || isList(given) ? { endpoints: given } : given;
   const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
   checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);
-  const { endpoints, link, stateMachine = fixedName } = options;
+  const { endpoints, link, leaderAfter, stateMachine = fixedName } = options;
   const settings = withDefaults(options, defaults);
   return {
     ...settings,
     endpoints: listIn(endpoints),
     stateMachine,
+    leaderAfter,
     link: link ?? new TcpClientLink({ clock: settings.clock }),
   };
 }

@@ -4,7 +4,7 @@ import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
 import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
-import type { LogIndex, StoredState } from "../core/types.ts";
+import type { LogIndex, StoredState, Term } from "../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, listOf, memberName, throwIfInvalid } from "../util/check-options.ts";
@@ -317,6 +317,15 @@ export class RaftNode<
     return orReject(() => {
       checkOptions(options, callRules);
       return this.#waiters.until(options.signal, () => this.#driver.leaderHint);
+    });
+  }
+
+  /** @internal */
+  leaderAfter(after: Term, signal: AbortSignal): Promise<{ term: Term; leader: LeaderHint }> {
+    return this.#waiters.until(signal, () => {
+      const { currentTerm: term } = this.state;
+      const leader = term > after ? this.#driver.leaderHint : undefined;
+      return leader && { term, leader };
     });
   }
 

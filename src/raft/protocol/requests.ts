@@ -24,7 +24,7 @@ import {
   PROTOCOL_VERSION,
   TARGET_FRAME_BYTES,
 } from "./responses.ts";
-import { anyText, arrayOf, pack, unpackChecked, variants } from "../codec/rules.ts";
+import { anyText, arrayOf, natural, pack, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 
@@ -157,6 +157,8 @@ const memberRequestRule = variants({
   verify: {},
   /** Replaces the state of the member that gets the request. */
   repair: { from: optional(arrayOf(anyText, 64)) },
+  /** Waits until the member knows a leader of a higher term. */
+  successor: { term: natural },
 });
 
 export type MemberRequest = Accepted<typeof memberRequestRule>;

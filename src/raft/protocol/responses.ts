@@ -26,8 +26,9 @@ import {
   textOf,
   variants,
 } from "../codec/rules.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, Term } from "../core/types.ts";
 import { ERROR_CODES, RaftError } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
 import { oneOf, optional } from "../util/check-options.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
@@ -75,6 +76,16 @@ export interface ClusterInfo {
   readonly addresses: readonly string[];
   /** Name of the state machine. */
   readonly stateMachine: string;
+  /** Missing before version 0.3.0. */
+  readonly sender?: Sender | undefined;
+}
+
+/** The node at the other end of a connection, with all that a client needs to ask other members whether it has been replaced. */
+export interface Sender extends LeaderHint {
+  /** Its term when it sent this. */
+  readonly term: Term;
+  /** The client waits for a random part of this time in milliseconds before it asks, so that not all clients connect at once. */
+  readonly spreadMs: number;
 }
 
 /** Identifies the command at a log index. */
@@ -110,6 +121,13 @@ export const leaderHintRule = namedFields({
   address: textOf(1, MAX_CLIENT_FRAME_BYTES),
 });
 
+/** The answer to the request `successor`. */
+export const successorRule = namedFields({
+  clusterUid: anyText,
+  term: natural,
+  leader: leaderHintRule,
+});
+
 /** The other items are sent as these maps. */
 const itemRule = variants({
   failed: {
@@ -124,6 +142,9 @@ const itemRule = variants({
     clusterUid: anyText,
     addresses: arrayOf(anyText, MAX_ADDRESSES),
     stateMachine: anyText,
+    sender: optional(
+      namedFields({ id: anyText, address: anyText, term: natural, spreadMs: natural }),
+    ),
   },
 });
 

@@ -2,10 +2,12 @@
 
 import { pack } from "../codec/rules.ts";
 import { repairedRule, verificationRule } from "../codec/verification.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, Term } from "../core/types.ts";
+import type { LeaderHint } from "../errors.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import type { MemberRequest } from "../protocol/requests.ts";
+import { successorRule } from "../protocol/responses.ts";
 import { packMembers } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 import type { Guard } from "./authorization.ts";
@@ -23,6 +25,12 @@ export interface MemberHost {
   transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
   /** Resolves when the member is ready, like `RaftNode.ready`. */
   ready(options: { signal: AbortSignal }): Promise<void>;
+  /**
+   * Resolves when the member knows a leader of a higher term.
+   *
+   * @internal
+   */
+  leaderAfter(term: Term, signal: AbortSignal): Promise<{ term: Term; leader: LeaderHint }>;
   /** Compares the states, like `RaftNode.verify`. */
   verify(options: { signal: AbortSignal }): Promise<Verification>;
   /** Replaces the state of the member, like `RaftNode.repair`. */
@@ -45,13 +53,17 @@ export async function runMemberRequest(
       index: 0,
       value: pack(repairedRule, await host.repair({ signal, from: request.from })),
     };
+  if (request.type === "successor") {
+    const found = await host.leaderAfter(request.term, signal);
+    return { index: 0, value: pack(successorRule, { ...host.status(), ...found }) };
+  }
   const { index, members } = await membersAfter(host, request, signal);
   return { index, value: packMembers(guard.visibleMembers(members)) };
 }
 
 async function membersAfter(
   host: MemberHost,
-  request: Exclude<MemberRequest, { readonly type: "verify" | "repair" }>,
+  request: Exclude<MemberRequest, { readonly type: "verify" | "repair" | "successor" }>,
   signal: AbortSignal,
 ): Promise<MembersChanged> {
   switch (request.type) {

@@ -156,6 +156,9 @@ const WAITING_ALWAYS_ALLOWED = 16;
 /** For this time in milliseconds, the success of a ping also answers others. Otherwise each idle client would cause rounds of heartbeats. */
 const PONG_LIFE_MS = 50;
 
+/** If this node falls silent, its clients open about one connection to other members in this time (`client/successor.ts`). */
+const SPREAD_MS_PER_CLIENT = 2;
+
 const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
 
 const NOT_READING = rejection("RAFT_OVERLOADED", "the client is not reading its responses");
@@ -263,9 +266,11 @@ export class ClientServer<Query, Result, Answer>
 
   /** Tells the client to which cluster this node belongs, and where the other members are. */
   sendCluster(): void {
-    const { clusterUid, members, stateMachine } = this.#host.status();
+    const { id, address, currentTerm, clusterUid, members, stateMachine } = this.#host.status();
+    const spreadMs = SPREAD_MS_PER_CLIENT * this.#shared.connections.size;
+    const sender = { id, address, term: currentTerm, spreadMs };
     const addresses = members.map(({ address }) => address);
-    this.#respond({ type: "cluster", clusterUid, addresses, stateMachine });
+    this.#respond({ type: "cluster", clusterUid, addresses, stateMachine, sender });
   }
 
   /** Throws if the frame is invalid, which closes the connection. */

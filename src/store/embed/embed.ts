@@ -130,6 +130,7 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
       // A long election timeout means a slow network or slow machines.
       attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
       consistency: options.consistency,
+      leaderAfter: (term, signal) => supervisor.leaderAfter(term, signal),
       leaseTtlMs,
       logger,
     });

@@ -1,8 +1,9 @@
 /** Keeps one member running for a data folder: waits until the folder is free, runs the member, and starts it again after a crash. */
 
-import { EventEmitter } from "node:events";
+import { EventEmitter, once } from "node:events";
+import type { Term } from "../../raft/core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection, storageFailure } from "../../raft/errors.ts";
-import type { RaftErrorCode } from "../../raft/errors.ts";
+import type { LeaderHint, RaftErrorCode } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { RaftNodeEvents } from "../../raft/node/events.ts";
@@ -61,6 +62,8 @@ export class Supervisor {
   readonly #serve: (settings: Settings, service: Service) => Promise<void>;
   readonly #closing = new AbortController();
   readonly #ended: Promise<void>;
+  /** Emits each change of `note`. The application can remove the listeners of `events`. */
+  readonly #notes = new EventEmitter<{ note: [] }>();
   /** The note that the last events have described. */
   #last: Note | undefined;
   /** The file that identifies the data of the member, once it has run in this process or another one. */
@@ -85,6 +88,15 @@ export class Supervisor {
     const running = this.#run();
     this.started = Promise.race([started, running.then(() => started)]);
     this.#ended = running.catch((error: unknown) => this.#onFailure(error));
+  }
+
+  /** Resolves when the member knows a leader of a higher term. Rejects when `signal` aborts. */
+  async leaderAfter(after: Term, signal: AbortSignal): Promise<{ term: Term; leader: LeaderHint }> {
+    for (;;) {
+      const { term = 0, leader } = this.note ?? {};
+      if (term > after && leader !== undefined) return { term, leader };
+      await once(this.#notes, "note", { signal });
+    }
   }
 
   /** Passes valid credentials to the member if it runs in this process, and keeps them for later starts. */
@@ -177,6 +189,7 @@ export class Supervisor {
   /** Emits the differences to the last note. A member that does not run counts as a follower without a leader. */
   #onNote(note: Note | undefined): void {
     this.note = note;
+    this.#notes.emit("note");
     const last = this.#last;
     const next = note ?? (last && { ...last, role: "follower", leader: undefined });
     if (next === undefined) return;

@@ -1,0 +1,166 @@
+/**
+ * Finds the successor of a member that has fallen silent. A machine without power closes no connections, and the members replace such a leader
+ * long before `attemptTimeoutMs` ends. So the client asks another member to name the leader of a higher term as soon as there is one.
+ *
+ * The member may only be slow. So the client keeps its connection until another member leads. It compares ids and terms, because a relay
+ * or a balancer has another address than the member behind it.
+ */
+
+import { unpackChecked } from "../codec/rules.ts";
+import type { Term } from "../core/types.ts";
+import { rejection } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
+import type { Timer } from "../interfaces/clock.ts";
+import { encodeMemberRequest } from "../protocol/requests.ts";
+import { successorRule } from "../protocol/responses.ts";
+import type { Sender } from "../protocol/responses.ts";
+import { onAbort, Scope } from "../util/scope.ts";
+import { lateTimers } from "./connection.ts";
+import type { ClientConnection } from "./connection.ts";
+import type { KnownCluster } from "./known-cluster.ts";
+import { connectOnce } from "./member-connection.ts";
+import type { ClientSettings } from "./options.ts";
+
+/** The silence after which the client asks, as a part of `attemptTimeoutMs`. */
+const SILENCE_PART = 0.1;
+
+/** Each needless connection doubles that silence, until there has been none for this time in milliseconds. */
+const FORGET_AFTER_MS = 60_000;
+
+/** Time limit for each step of connecting to another member, as a part of `attemptTimeoutMs`. A balancer may choose the silent one. */
+const CONNECT_PART = 0.25;
+
+/** Maximum number of connections during one silence. */
+const MAX_ATTEMPTS = 3;
+
+/** A member, and the address at which the client has reached it. */
+type Member = Sender & { readonly dialled: string };
+
+type Watched = Pick<ClientConnection<unknown>, "silentSince" | "signal" | "close">;
+
+/** Watches one connection, and closes it with the name of the new leader. */
+export class SuccessorWatch {
+  readonly #connection: Watched;
+  readonly #settings: ClientSettings;
+  readonly #cluster: KnownCluster;
+  readonly #needsLeader: () => boolean;
+  #member: Member | undefined;
+  /** This client's part of `spreadMs`. */
+  #turnMs: number | undefined;
+  #timer: Timer | undefined;
+  /** The running search, and the start of the silence that has caused it. */
+  #search: { readonly scope: Scope; readonly since: number } | undefined;
+  #needless = { count: 0, at: -Infinity };
+
+  /** `needsLeader` returns false if the open calls are meant for this very member. */
+  constructor(
+    connection: Watched,
+    settings: ClientSettings,
+    cluster: KnownCluster,
+    needsLeader: () => boolean,
+  ) {
+    this.#connection = connection;
+    this.#settings = settings;
+    this.#cluster = cluster;
+    this.#needsLeader = needsLeader;
+    onAbort(connection.signal, () => {
+      this.#timer?.cancel();
+      this.#search?.scope.end();
+    });
+  }
+
+  /** Notes who is at the other end. Members of 0.2.0 do not say that, and are not watched. */
+  onSender(sender: Sender | undefined, dialled: string): void {
+    this.#member = sender && { ...sender, dialled };
+  }
+
+  /** Call it after each sending. */
+  onSent(): void {
+    if (this.#timer === undefined) this.#check();
+  }
+
+  #check(): void {
+    const { attemptTimeoutMs, clock } = this.#settings;
+    const { silentSince: since, signal } = this.#connection;
+    const member = this.#member;
+    const now = clock.now();
+    this.#timer = undefined;
+    if (this.#search !== undefined && this.#search.since !== since) {
+      this.#search.scope.end();
+      this.#search = undefined;
+    }
+    if (since === undefined || member === undefined || signal.aborted) return;
+
+    if (now >= this.#needless.at + FORGET_AFTER_MS) this.#needless.count = 0;
+    const stepMs = SILENCE_PART * attemptTimeoutMs;
+    let dueAt = since + stepMs * 2 ** this.#needless.count;
+    if (now >= dueAt) dueAt += this.#spreadMs(member);
+    if (now >= dueAt && this.#search === undefined && this.#needsLeader()) {
+      this.#search = { scope: new Scope(clock), since };
+      void this.#leaveForSuccessor(member, this.#search.scope, since);
+    }
+    const delayMs = now < dueAt ? Math.min(stepMs, Math.ceil(dueAt - now)) : stepMs;
+    this.#timer = lateTimers(clock).setTimer(delayMs, () => this.#check());
+  }
+
+  #spreadMs({ spreadMs }: Sender): number {
+    const { leaderAfter, random } = this.#settings;
+    return leaderAfter === undefined ? (this.#turnMs ??= random() * spreadMs) : 0;
+  }
+
+  /** Never rejects. */
+  async #leaveForSuccessor(member: Member, { signal }: Scope, since: number): Promise<void> {
+    const { leaderAfter } = this.#settings;
+    const leader = await (leaderAfter === undefined
+      ? this.#askOthers(member, signal)
+      : successorOf(member, (term) => leaderAfter(term, signal)).catch(() => undefined));
+    if (leader === undefined || this.#connection.silentSince !== since) return;
+    const text = `${member.id} does not answer, and ${leader.id} leads now`;
+    this.#connection.close(rejection("RAFT_NOT_LEADER", text, { leader }));
+  }
+
+  async #askOthers(member: Member, signal: AbortSignal): Promise<LeaderHint | undefined> {
+    const { attemptTimeoutMs, clock, endpoints, random } = this.#settings;
+    const { members, reachesMembers } = this.#cluster;
+    if (members.length < 2) return undefined;
+    const known = reachesMembers ? members : endpoints;
+    const others = known.filter((each) => each !== member.address && each !== member.dialled);
+    // A balancer or a relay also leads to other members.
+    if (others.length === 0 && member.dialled !== member.address) others.push(member.dialled);
+    // If the member is dead, the count ends with this connection.
+    this.#needless = { count: this.#needless.count + 1, at: clock.now() };
+    const first = Math.floor(random() * others.length);
+    const settings = { ...this.#settings, timeoutMs: CONNECT_PART * attemptTimeoutMs };
+    for (let attempt = 0; attempt < MAX_ATTEMPTS && !signal.aborted; attempt += 1) {
+      const address = others[(first + attempt) % others.length];
+      if (address === undefined) break;
+      try {
+        const other = await connectOnce(address, settings, signal);
+        const stopWatching = onAbort(signal, () => other.close());
+        return await successorOf(member, async (term) => {
+          signal.throwIfAborted();
+          const query = encodeMemberRequest({ type: "successor", term });
+          const { value } = await other.request({ type: "members", query });
+          const answer = unpackChecked(successorRule, "successor of a leader", value);
+          if (answer.clusterUid === this.#cluster.uid && answer.term > term) return answer;
+          throw rejection("RAFT_WRONG_CLUSTER", `${address} belongs to another cluster`);
+        }).finally(() => {
+          stopWatching();
+          other.close();
+        });
+      } catch {
+        // That member is down, full or too old. The next one may know more.
+      }
+    }
+    return undefined;
+  }
+}
+
+/** Resolves with the first leader that is not `member`. The member itself may have been elected since it has named its term. */
+async function successorOf(member: Sender, leaderAfter: LeaderAfter): Promise<LeaderHint> {
+  let found = await leaderAfter(member.term);
+  while (found.leader.id === member.id) found = await leaderAfter(found.term);
+  return found.leader;
+}
+
+type LeaderAfter = (term: Term) => Promise<{ readonly term: Term; readonly leader: LeaderHint }>;
