@@ -277,6 +277,12 @@ describe("rule 121: followers learn how long a leader pauses", () => {
     expect(patienceOf(a.advance(5).receive(heartbeat))).toBeCloseTo(2 * 45, 1);
   });
 
+  test("a leader counts its own pause", () => {
+    const a = leaderInAgreement();
+    a.now += 40;
+    expect(a.receive(heartbeat).state.longestSilence.ms).toBe(40);
+  });
+
   test("a pause counts half after two minutes", () => {
     const a = following().advance(40).receive(heartbeat);
     a.now += 120_000;

@@ -109,18 +109,20 @@ export function checkSilence(state: RaftState): void {
     limitMs < options.electionTimeoutMs ? state.suspect.since + limitMs : Infinity;
 }
 
-/**
- * Notes a message of `peer`, or a part of one. If it is the suspect, it has only paused, so this server becomes more patient. That is
- * of no use for pauses that no election timeout outlasts.
- */
+/** Notes a message of `peer`, or a part of one. If it is the suspect, it has only paused. */
 export function onSignOfLife(state: RaftState, peer: NodeId): void {
-  const { suspect, now, options } = state;
+  const { suspect, now } = state;
   if (peer === state.leader) armSilenceTimer(state);
   if (peer !== suspect?.id) return;
   state.suspect = undefined;
-  const ms = now - suspect.since;
-  if (ms > recentSilenceMs(state) && ms < 2 * options.electionTimeoutMs)
-    state.longestSilence = { ms, at: now };
+  onLeaderPaused(state, now - suspect.since);
+}
+
+/** Makes this server more patient, because a leader was silent for `ms`. That is of no use if no election timeout outlasts the pause. */
+export function onLeaderPaused(state: RaftState, ms: number): void {
+  const { heartbeatIntervalMs, electionTimeoutMs } = state.options;
+  if (ms < OVERDUE_HEARTBEATS * heartbeatIntervalMs || ms >= 2 * electionTimeoutMs) return;
+  if (ms > recentSilenceMs(state)) state.longestSilence = { ms, at: state.now };
 }
 
 function recentSilenceMs({ longestSilence: { ms, at }, now }: RaftState): number {

@@ -22,6 +22,7 @@ import {
   isSticky,
   onElectionTimeout,
   onFound,
+  onLeaderPaused,
   onPeerGone,
   onPreVote,
   onPreVoteResponse,
@@ -100,7 +101,10 @@ export class Raft {
     const state = this.#state;
     assert(now >= state.now, "the time passed to step never decreases");
     const before = state.options.invariants === "all" ? summarize(state) : undefined;
+    const idleMs = now - state.now;
     state.now = now;
+    // If this leader has been replaced meanwhile, only its successor hears from it again.
+    if (state.role === "leader") onLeaderPaused(state, idleMs);
     handle(state, input);
     if (before !== undefined) {
       checkState(state);
