@@ -16,6 +16,9 @@ export const SECTIONS = [
   "failover",
   "failover-busy",
   "failover-frozen",
+  "failover-embed",
+  "elections",
+  "transfer",
   "single-jobs",
   "embedded",
   "embedding",
@@ -46,6 +49,10 @@ export interface Plan {
   readonly measureMs: number;
   readonly rounds: number;
   readonly kills: number;
+  /** Number of short pauses of the leader. */
+  readonly pauses: number;
+  /** Size of the state that a new member gets. Members send a snapshot only if their log has had more than 64 MiB. */
+  readonly stateMiB: number;
   /** Numbers of entries in the log, of keys in the store, and of finished jobs, in ascending order. */
   readonly entries: readonly number[];
   /** Number of clients that watch the same key. */
@@ -72,6 +79,8 @@ export const DEFAULT: Plan = {
   measureMs: 600,
   rounds: 5,
   kills: 5,
+  pauses: 20,
+  stateMiB: 128,
   entries: [10_000, 100_000],
   watchers: 1000,
 };
@@ -96,6 +105,8 @@ const QUICK: Omit<Plan, "sections"> = {
   measureMs: 200,
   rounds: 1,
   kills: 1,
+  pauses: 1,
+  stateMiB: 1,
   entries: [1000],
   watchers: 20,
 };
@@ -106,8 +117,8 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
 
   --all                   all sections, with more loads and longer measurements; takes about half an hour
   --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
-                          ${SECTIONS.slice(8, 14).join(", ")},
-                          ${SECTIONS.slice(14).join(", ")}
+                          ${SECTIONS.slice(8, 15).join(", ")},
+                          ${SECTIONS.slice(15).join(", ")}
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --clients N[,..]        numbers of clients that write and read (default ${DEFAULT.clients.join()})
   --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})

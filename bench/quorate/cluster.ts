@@ -7,6 +7,7 @@ import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import type { KvClientOptions, KvClient } from "../../src/index.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
+import type { LongLine } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
 import type { Leader, Replicated, SingleServer } from "../system.ts";
@@ -95,11 +96,23 @@ export class QuorateSystem implements SingleServer, Replicated {
     return this.#run(id, ["--peers", peers]);
   }
 
-  /** Starts another member with an empty disk. Returns a function that adds it to the cluster, and resolves when it has all data. */
-  async launchNew(id: string): Promise<() => Promise<void>> {
-    const address = `127.0.0.1:${await freeBasePort(1)}`;
-    await this.#run(id, ["--join", this.endpoints.join(), "--address", address]);
-    await using newcomer = this.connect({ endpoints: [address] });
+  /**
+   * Starts another member with an empty disk, behind `line` if there is one. Returns a function that adds it to the cluster, and resolves
+   * when it has all data.
+   */
+  async launchNew(id: string, line?: LongLine): Promise<() => Promise<void>> {
+    const port = await freeBasePort(1);
+    const listen = `127.0.0.1:${port}`;
+    const address = (await line?.leadTo(port)) ?? listen;
+    await this.#run(id, [
+      "--join",
+      this.endpoints.join(),
+      "--address",
+      address,
+      "--listen",
+      listen,
+    ]);
+    await using newcomer = this.connect({ endpoints: [listen] });
     // Its start must not count as a block of its event loop.
     await newcomer.status({ timeoutMs: PATIENCE_MS });
     return async () => {

@@ -4,10 +4,11 @@ import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
+import { UNLIMITED_MS } from "../load/job.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { System } from "../system.ts";
+import type { Leader, Replicated } from "../system.ts";
 import type { Build } from "./build.ts";
 
 /** The argument of `embedded-member.ts` and `service-member.ts`. */
@@ -28,7 +29,17 @@ type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
 /** Maximum time until a member leads. */
 const PATIENCE_MS = 30_000;
 
-export class EmbeddedSystem implements System {
+const ONE_WRITE: Job = {
+  operation: "put",
+  operations: 1,
+  concurrency: 1,
+  connections: 1,
+  valueBytes: 128,
+  warmUpMs: 0,
+  measureMs: UNLIMITED_MS,
+};
+
+export class EmbeddedSystem implements Replicated {
   readonly name: Build["name"];
   readonly folder: string = scratchFolder("bench-embedded");
   readonly #options: ClusterOptions;
@@ -85,6 +96,21 @@ export class EmbeddedSystem implements System {
     }
   }
 
+  /** The client is that of a follower. */
+  async findLeader(): Promise<Leader> {
+    const leader = await this.leader();
+    const members = [...this.#members];
+    const [id = ""] = members.find(([, member]) => member === leader) ?? [];
+    const [, follower = leader] = members.find(([, member]) => member !== leader) ?? [];
+    const restart = async (): Promise<void> => {
+      await leader.kill();
+      await writeAt(await this.launch(id));
+    };
+    const write = (): Promise<void> => writeAt(follower);
+    await write();
+    return { pid: leader.pid, write, restart, [Symbol.asyncDispose]: () => Promise.resolve() };
+  }
+
   async measure(job: Job): Promise<Measured> {
     const members = [...this.#members.values()];
     const leader = await this.leader();
@@ -97,4 +123,9 @@ export class EmbeddedSystem implements System {
     await Promise.all([...this.#members.values()].map((member) => member.kill()));
     removeScratch(this.folder);
   }
+}
+
+async function writeAt(member: Child): Promise<void> {
+  const { failed, failure } = await member.run(ONE_WRITE);
+  if (failed > 0) throw new Error(failure);
 }

@@ -1,16 +1,19 @@
-/** A process that calls `embed` of this build: `service-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
+/** A process that calls `embed`: `service-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
-import { embed } from "../../src/index.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
+import { importFrom, THIS_BUILD } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { QuorateTarget } from "./target.ts";
 
-const { id, members, folder, thread } = JSON.parse(process.argv[2] ?? "") as MemberOptions;
+const { build, id, members, folder, thread } = JSON.parse(process.argv[2] ?? "") as MemberOptions;
+const { embed } = await importFrom(build, "quorate");
 const db = await embed({
   id,
   peers: members.map((member) => `${member.id}=${member.address}`).join(),
   data: folder,
-  machines: new URL("./counter-machine.js", import.meta.url),
+  // The machine imports this build.
+  machines:
+    build === THIS_BUILD.folder ? new URL("./counter-machine.js", import.meta.url) : undefined,
   thread,
 });
 const target = new QuorateTarget(() => db, []);

@@ -24,6 +24,9 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "failover-busy":
     "From a SIGKILL of the leader to the next write, while clients watch a key and work on a queue",
   "failover-frozen": "From a SIGSTOP of the leader to the next acknowledged write",
+  "failover-embed": "The same for services that call embed; one of the followers writes",
+  elections: "Elections that a living leader does not need",
+  transfer: "The state for a new member, with a round trip of 20 ms",
   "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   embedded: "Writes and reads from inside the members",
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",

@@ -4,11 +4,13 @@ import type { Clusters } from "../clusters.ts";
 import type { Section } from "../options.ts";
 import type { Run } from "../run.ts";
 import { measureCore } from "./core.ts";
+import { measureElections } from "./elections.ts";
 import { measureEmbedding } from "./embedding.ts";
-import { measureBusyFailover, measureFailover, measureFrozenFailover } from "./failover.ts";
+import * as failover from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
+import { measureTransfer } from "./transfer.ts";
 import { measureWatch } from "./watch.ts";
 
 type Measure = (run: Run, clusters: Clusters) => Promise<void>;
@@ -22,9 +24,12 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   locks: loads.measureLocks,
   jobs: loads.measureJobs,
   watch: measureWatch,
-  failover: alone(measureFailover),
-  "failover-busy": alone(measureBusyFailover),
-  "failover-frozen": alone(measureFrozenFailover),
+  failover: alone(failover.measureFailover),
+  "failover-busy": alone(failover.measureBusyFailover),
+  "failover-frozen": alone(failover.measureFrozenFailover),
+  "failover-embed": alone(failover.measureEmbeddedFailover),
+  elections: alone(measureElections),
+  transfer: alone(measureTransfer),
   "single-jobs": alone(loads.measureSingleJobs),
   embedded: alone(loads.measureEmbedded),
   embedding: alone(measureEmbedding),

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Clusters } from "../clusters.ts";
 import { BusyClients } from "../quorate/busy-clients.ts";
+import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run } from "../run.ts";
 import type { Replicated } from "../system.ts";
 
@@ -42,6 +43,14 @@ export async function measureFrozenFailover(run: Run, clusters: Clusters): Promi
   if (process.platform === "win32") return;
   const systems = [...(await clusters.quorate()), ...(await clusters.etcd())];
   await failInTurns(run, systems, { what: "failover in ms, frozen", signal: "SIGSTOP" });
+}
+
+/** The same for services that call `embed`. */
+export async function measureEmbeddedFailover(run: Run, clusters: Clusters): Promise<void> {
+  if (process.platform === "win32") return;
+  const options = { snapshots: true, thread: true };
+  const systems = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, options));
+  await failInTurns(run, systems, { what: "failover in ms, frozen, embed", signal: "SIGSTOP" });
 }
 
 async function failInTurns(

@@ -1,0 +1,54 @@
+/** A relay on loopback that delays all bytes in both directions, and measures their rate. */
+
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
+
+/** Less than a chunk of a snapshot, and more than the other messages of an idle member. */
+const BULK_BYTES = 16 * 1024;
+
+export class LongLine implements Disposable {
+  readonly #oneWayMs: number;
+  readonly #server = createServer();
+  #bulk = { bytes: 0, firstAt: Infinity, lastAt: 0 };
+
+  constructor(roundTripMs: number) {
+    this.#oneWayMs = roundTripMs / 2;
+  }
+
+  /** The rate from the arrival of the first large piece of data until the delivery of the last one. */
+  get megabytesPerSecond(): number {
+    const { bytes, firstAt, lastAt } = this.#bulk;
+    return bytes / 1000 / (lastAt - firstAt);
+  }
+
+  /** Passes connections on to a port of this machine. Resolves with the address of the relay. */
+  async leadTo(port: number): Promise<string> {
+    this.#server.on("connection", (near) => {
+      const far = connect(port, "127.0.0.1");
+      this.#forward(near, far);
+      this.#forward(far, near);
+    });
+    await once(this.#server.listen(0, "127.0.0.1"), "listening");
+    return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** Open connections end with their members. */
+  [Symbol.dispose](): void {
+    this.#server.close();
+  }
+
+  /** Timers with the same delay keep their order. */
+  #forward(from: Socket, to: Socket): void {
+    from.setNoDelay(true).on("error", () => undefined);
+    from.on("close", () => setTimeout(() => to.destroy(), this.#oneWayMs));
+    from.on("data", (data) => {
+      setTimeout(() => to.write(data), this.#oneWayMs);
+      if (data.length < BULK_BYTES) return;
+      const now = performance.now();
+      const { bytes, firstAt } = this.#bulk;
+      const lastAt = now + this.#oneWayMs;
+      this.#bulk = { bytes: bytes + data.length, firstAt: Math.min(firstAt, now), lastAt };
+    });
+  }
+}
