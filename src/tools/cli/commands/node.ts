@@ -178,7 +178,7 @@ function withTuning(command: ReturnType<typeof withOptions>) {
     .addOption(
       integerOption(
         "--election-timeout <MS>",
-        "a member that has not heard from the leader for 1 to 2 times this long starts an election",
+        "a member that has not heard from the leader for 0.3 to 2 times this long starts an election",
         DURATION,
       ).default(500),
     )
