@@ -4,7 +4,7 @@ import { RaftError, rejection } from "../../src/raft/errors.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { KvClient } from "../../src/store/client/client.ts";
-import { failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
+import { ASKS_NOBODY, failure, outcome, setUp, setUpBehindForwarding } from "./support/client.ts";
 import { FakeCluster } from "./support/fake-cluster.ts";
 import { seededRandom } from "../support/random.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -242,7 +242,7 @@ describe("finding the leader", () => {
   });
 
   test("store rule 99: the client tries another node if the leader does not answer", async () => {
-    const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500 });
+    const { clock, cluster, client } = setUp({ ...ASKS_NOBODY, attemptTimeoutMs: 500 });
     await outcome(clock, client.put("k", 0));
     cluster.script.push("swallow");
 
@@ -422,7 +422,7 @@ describe("nodes that refuse the client", () => {
 
 describe("busy nodes", () => {
   test("store rule 99: the client stays connected to a node that answers late but steadily", async () => {
-    const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500 });
+    const { clock, cluster, client } = setUp({ ...ASKS_NOBODY, attemptTimeoutMs: 500 });
     await outcome(clock, client.put("warm", "up"));
     cluster.script.push("hold", "hold", "hold", "hold");
     const calls = Promise.all([1, 2, 3, 4].map((n) => client.put("k", n)));

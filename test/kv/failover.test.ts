@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
+import { ASKS_NOBODY } from "./support/client.ts";
 import { World } from "./support/world.ts";
 
 /** Returns a link that counts its connections and frames. It drops frames after the first 1,000, so that a loop without a pause ends. */
@@ -160,7 +161,7 @@ test.each([
   });
   const { clock } = world.cluster;
   const { link, counts } = countingLink(world, "writer");
-  const client = world.client((await world.cluster.leader()).id, { link });
+  const client = world.client((await world.cluster.leader()).id, { link, ...ASKS_NOBODY });
   await clock.settle(client.cache({ prefix: "k" }));
 
   delays = slow;
@@ -177,7 +178,7 @@ test("store rule 101: a client with default settings works with members that nee
   const world = await World.start({ policy: () => [lineMs], timing });
   const { clock } = world.cluster;
   const { link, counts } = countingLink(world, "writer");
-  const client = world.client((await world.cluster.leader()).id, { link });
+  const client = world.client((await world.cluster.leader()).id, { link, ...ASKS_NOBODY });
 
   lineMs = 700;
   await clock.settle(client.put("k", 0));

@@ -560,6 +560,7 @@ describe("members", () => {
       clusterUid: "uid",
       addresses: ["n1:1"],
       stateMachine: "counter",
+      sender: { id: "n1", address: "n1:1", term: 1, spreadMs: 2 },
     };
     expect(world.connection.sent.flatMap(decodeResponses)).toEqual([first]);
 

@@ -81,14 +81,18 @@ export interface ClientOptions {
    */
   readonly maxInFlight?: number | undefined;
   /**
-   * Resolves when a member next to this client knows a leader of a higher term, and rejects when `signal` aborts. By default, the client
-   * connects to another member to find that out.
+   * Asks a member next to this client for the successor of a silent leader. By default, the client connects to another member.
    *
    * @internal
    */
-  readonly leaderAfter?:
-    ((term: Term, signal: AbortSignal) => Promise<{ term: Term; leader: LeaderHint }>) | undefined;
+  readonly leaderAfter?: LeaderAfter | undefined;
 }
+
+/** Resolves when a member knows a leader of a higher term, and rejects when `signal` aborts. */
+export type LeaderAfter = (
+  term: Term,
+  signal: AbortSignal,
+) => Promise<{ readonly term: Term; readonly leader: LeaderHint }>;
 
 /** Options for a single call of a client. */
 export interface CallOptions {
@@ -120,7 +124,10 @@ export type ClientSettings = {
   readonly [
     Name in Exclude<keyof ClientOptions, "stateMachine" | "leaderAfter" | "endpoints">
   ]-?: Exclude<ClientOptions[Name], undefined>;
-} & Pick<ClientOptions, "stateMachine" | "leaderAfter"> & { readonly endpoints: readonly string[] };
+} & Pick<ClientOptions, "stateMachine"> & {
+    readonly leaderAfter: LeaderAfter | undefined;
+    readonly endpoints: readonly string[];
+  };
 
 const addressesRule = listOf(
   "addresses",

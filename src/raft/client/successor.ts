@@ -7,7 +7,6 @@
  */
 
 import { unpackChecked } from "../codec/rules.ts";
-import type { Term } from "../core/types.ts";
 import { rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
@@ -19,7 +18,7 @@ import { lateTimers } from "./connection.ts";
 import type { ClientConnection } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
 import { connectOnce } from "./member-connection.ts";
-import type { ClientSettings } from "./options.ts";
+import type { ClientSettings, LeaderAfter } from "./options.ts";
 
 /** The silence after which the client asks, as a part of `attemptTimeoutMs`. */
 const SILENCE_PART = 0.1;
@@ -113,7 +112,7 @@ export class SuccessorWatch {
     const { leaderAfter } = this.#settings;
     const leader = await (leaderAfter === undefined
       ? this.#askOthers(member, signal)
-      : successorOf(member, (term) => leaderAfter(term, signal)).catch(() => undefined));
+      : successorOf(member, signal, leaderAfter).catch(() => undefined));
     if (leader === undefined || this.#connection.silentSince !== since) return;
     const text = `${member.id} does not answer, and ${leader.id} leads now`;
     this.#connection.close(rejection("RAFT_NOT_LEADER", text, { leader }));
@@ -137,7 +136,7 @@ export class SuccessorWatch {
       try {
         const other = await connectOnce(address, settings, signal);
         const stopWatching = onAbort(signal, () => other.close());
-        return await successorOf(member, async (term) => {
+        return await successorOf(member, signal, async (term) => {
           signal.throwIfAborted();
           const query = encodeMemberRequest({ type: "successor", term });
           const { value } = await other.request({ type: "members", query });
@@ -157,10 +156,12 @@ export class SuccessorWatch {
 }
 
 /** Resolves with the first leader that is not `member`. The member itself may have been elected since it has named its term. */
-async function successorOf(member: Sender, leaderAfter: LeaderAfter): Promise<LeaderHint> {
-  let found = await leaderAfter(member.term);
-  while (found.leader.id === member.id) found = await leaderAfter(found.term);
+async function successorOf(
+  member: Sender,
+  signal: AbortSignal,
+  leaderAfter: LeaderAfter,
+): Promise<LeaderHint> {
+  let found = await leaderAfter(member.term, signal);
+  while (found.leader.id === member.id) found = await leaderAfter(found.term, signal);
   return found.leader;
 }
-
-type LeaderAfter = (term: Term) => Promise<{ readonly term: Term; readonly leader: LeaderHint }>;

@@ -63,3 +63,6 @@ export async function failure(
     ms,
   );
 }
+
+/** Lets a client ask no other member for a new leader, so that a test can count its connections. */
+export const ASKS_NOBODY = { leaderAfter: (): Promise<never> => new Promise(() => undefined) };

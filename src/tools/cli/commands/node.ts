@@ -172,8 +172,7 @@ function withOptions(command: Command) {
     .option("--insecure", "allow other machines to connect without a secret or certificates");
 }
 
-function withTuning(command: ReturnType<typeof withOptions>) {
-  const max = 1e9;
+function withTiming(command: ReturnType<typeof withOptions>) {
   return command
     .addOption(
       integerOption(
@@ -195,7 +194,12 @@ function withTuning(command: ReturnType<typeof withOptions>) {
         "a member waits at least this long for a leader that is silent or refuses connections; at most the election timeout",
         { ...DURATION, min: 0 },
       ).default(0),
-    )
+    );
+}
+
+function withTuning(command: ReturnType<typeof withTiming>) {
+  const max = 1e9;
+  return command
     .addOption(
       integerOption(
         "--snapshot-entries <N>",
@@ -250,7 +254,7 @@ function withTuning(command: ReturnType<typeof withOptions>) {
 
 /** Declares the options of `quorate node`. After they were parsed, the returned function converts them, or throws `UsageError`. */
 export function declareSettings(command: Command): () => NodeSettings {
-  const declared = withTuning(withOptions(command));
+  const declared = withTuning(withTiming(withOptions(command)));
   return () => {
     const flags = declared.opts();
     const { id, data, clusterId, quotaMib, reserveMib, snapshotEntries: everyEntries } = flags;
