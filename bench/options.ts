@@ -22,6 +22,9 @@ export const SECTIONS = [
   "single-jobs",
   "embedded",
   "embedding",
+  "service-reads",
+  "read-costs",
+  "ycsb",
   "members",
   "values",
   "security",
@@ -118,7 +121,8 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --all                   all sections, with more loads and longer measurements; takes about half an hour
   --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
                           ${SECTIONS.slice(8, 15).join(", ")},
-                          ${SECTIONS.slice(15).join(", ")}
+                          ${SECTIONS.slice(15, 22).join(", ")},
+                          ${SECTIONS.slice(22).join(", ")}
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --clients N[,..]        numbers of clients that write and read (default ${DEFAULT.clients.join()})
   --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})

@@ -9,13 +9,15 @@ import type { Measured, Sample } from "./measured.ts";
 import { busyness, usageOf } from "./process-usage.ts";
 
 /**
- * `other build` is the one that `--against` names. The three names after it are other ways to use this build. etcd has two interfaces for
+ * `other build` is the one that `--against` names. The names up to `certificates` are other ways to use this build. etcd has two interfaces for
  * locks, and BullMQ runs on Redis.
  */
 export type SystemName =
   | "quorate"
   | "other build"
   | "same thread"
+  | "no reads"
+  | "no leases"
   | "increment"
   | "transaction"
   | "secret"
@@ -25,6 +27,7 @@ export type SystemName =
   | "etcd Mutex"
   | "etcd v3lock"
   | "Redis"
+  | "ioredis"
   | "BullMQ";
 
 export interface System {
@@ -86,4 +89,19 @@ export async function measureWith(
     else end = sample();
   });
   return measuredOf(result, begin, end);
+}
+
+/** Runs a job on several processes at once, and adds their rates and failures. The other figures are those of the first one. */
+export async function measureWithAll(
+  loads: readonly Child[],
+  serverPids: readonly number[],
+  job: Job,
+): Promise<Measured> {
+  const all = await Promise.all(loads.map((load) => measureWith(load, serverPids, job)));
+  return all.reduce((total, { perSecond, failed, failure }) => ({
+    ...total,
+    perSecond: total.perSecond + perSecond,
+    failed: total.failed + failed,
+    failure: total.failure ?? failure,
+  }));
 }

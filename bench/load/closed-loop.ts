@@ -107,11 +107,12 @@ export class ClosedLoop implements Outcome {
     this.#sentAt[writer] = performance.now();
     this.#sentIn[writer] = this.#seconds;
     const token = this.#tokens[writer] ?? 0;
-    const { operation } = this.#job;
+    const { operation, readShare = 0 } = this.#job;
     if (operation === "lock") return this.#target.lock?.(token, this);
     if (operation === "enqueue") return this.#target.enqueue?.(token, this);
     const key = this.#keys.next();
-    if (operation === "put") this.#target.put(token, key, this.#values.next(), this);
+    const isRead = operation === "get" || (readShare > 0 && Math.random() < readShare);
+    if (!isRead) this.#target.put(token, key, this.#values.next(), this);
     else this.#target.get(token, key, this);
   }
 

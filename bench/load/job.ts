@@ -17,6 +17,12 @@ export interface Job {
   readonly consistency?: "lease";
   /** Whether an embedded load runs in a follower. Default: in the leader. */
   readonly atFollower?: boolean;
+  /** Whether each of three services runs this load. */
+  readonly atAll?: boolean;
+  /** Whether the keys are those of the machine `counter`, and a query reads them. Other systems ignore it. */
+  readonly inMachine?: boolean;
+  /** If set, this share of the operations of a closed loop are gets, and the keys have a zipfian distribution. */
+  readonly readShare?: number;
   /** Number of writers of a closed loop. */
   readonly concurrency: number;
   /** Operations per second of an open loop, which replaces the closed one. */

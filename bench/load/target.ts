@@ -21,7 +21,18 @@ export interface Target {
   enqueue?(token: number, outcome: Outcome): void;
 }
 
-const DEFAULT_KEYS = 10_000;
+/** Reports the end of a call. */
+export function settle(call: Promise<unknown>, token: number, outcome: Outcome): void {
+  call.then(
+    () => outcome.done(token),
+    (error: unknown) => outcome.failed(token, error),
+  );
+}
+
+export const DEFAULT_KEYS = 10_000;
+
+/** The exponent of YCSB's zipfian distribution. */
+const ZIPF = 0.99;
 
 /** The keys of a job. They are the same for every system. */
 export class Keys {
@@ -29,9 +40,18 @@ export class Keys {
   readonly #count: number;
   /** Created in advance, so that they do not take time from the load. More of them would add to the memory of an embedded member. */
   readonly #first: readonly string[];
+  /** For a zipfian distribution: the sum of the weights up to each key. */
+  readonly #sums: Float64Array | undefined;
   #next = 0;
 
-  constructor({ keys = DEFAULT_KEYS, random = false }: Pick<Job, "keys" | "random">) {
+  constructor({
+    keys = DEFAULT_KEYS,
+    random = false,
+    readShare,
+  }: Pick<Job, "keys" | "random" | "readShare">) {
+    let sum = 0;
+    if (readShare !== undefined)
+      this.#sums = Float64Array.from({ length: keys }, (_, n) => (sum += (n + 1) ** -ZIPF));
     this.#isRandom = random;
     this.#count = keys;
     this.#first = Array.from({ length: Math.min(keys, DEFAULT_KEYS) }, (_, n) => keyOf(n));
@@ -39,7 +59,8 @@ export class Keys {
 
   next(): string {
     const count = this.#count;
-    this.#next = this.#isRandom ? Math.floor(Math.random() * count) : (this.#next + 1) % count;
+    if (this.#sums !== undefined) this.#next = drawFrom(this.#sums);
+    else this.#next = this.#isRandom ? Math.floor(Math.random() * count) : (this.#next + 1) % count;
     return this.#first[this.#next] ?? keyOf(this.#next);
   }
 }
@@ -62,6 +83,17 @@ export class Values {
     this.#at = (this.#at + this.#bytes + 1) % PERIOD_BYTES;
     return this.#text.slice(this.#at, this.#at + this.#bytes);
   }
+}
+
+function drawFrom(sums: Float64Array): number {
+  const drawn = Math.random() * (sums.at(-1) ?? 0);
+  let low = 0;
+  for (let high = sums.length - 1; low < high;) {
+    const middle = (low + high) >>> 1;
+    if ((sums[middle] ?? 0) > drawn) high = middle;
+    else low = middle + 1;
+  }
+  return low;
 }
 
 function keyOf(n: number): string {

@@ -1,12 +1,13 @@
-/** The machine of the section `embedding`. */
+/** The machine of the sections `embedding` and `service-reads`. */
 
 import { defineMachine, table } from "../../src/index.ts";
 
 export const counter = defineMachine("counter", {
-  tables: { counts: table<number>() },
+  tables: { counts: table<number>(), texts: table<string>() },
   commands: {
     increment({ counts }, key: string) {
       counts.set(key, (counts.get(key) ?? 0) + 1);
     },
   },
+  queries: { text: ({ texts }, key: string) => texts.get(key) },
 });

@@ -7,7 +7,7 @@ import { Child } from "../child.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
-import { measureWith } from "../system.ts";
+import { measureWith, measureWithAll } from "../system.ts";
 import type { Leader, Replicated } from "../system.ts";
 import type { Build } from "./build.ts";
 
@@ -22,6 +22,10 @@ export interface MemberOptions {
   readonly snapshots: boolean;
   /** If set, the process calls `embed` with this option. Otherwise it starts a `RaftNode`. */
   readonly thread?: boolean;
+  /** The option of `embed`. */
+  readonly consistency?: "lease";
+  /** Whether the service reads a random key every millisecond. */
+  readonly keepsReading?: boolean;
 }
 
 type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
@@ -54,7 +58,7 @@ export class EmbeddedSystem implements Replicated {
   static async start(
     build: Build,
     size: number,
-    options: Pick<MemberOptions, "snapshots" | "thread"> = { snapshots: true },
+    options: Omit<ClusterOptions, "build" | "members"> = { snapshots: true },
   ): Promise<EmbeddedSystem> {
     const base = await freeBasePort(size);
     const members = Array.from({ length: size }, (_, n) => ({
@@ -96,19 +100,20 @@ export class EmbeddedSystem implements Replicated {
     }
   }
 
-  /** The client is that of a follower. */
-  async findLeader(): Promise<Leader> {
+  /** Returns the leader, or a follower in its place. The client is that of another follower. */
+  async findLeader(victim: "leader" | "follower" = "leader"): Promise<Leader> {
     const leader = await this.leader();
     const members = [...this.#members];
-    const [id = ""] = members.find(([, member]) => member === leader) ?? [];
-    const [, follower = leader] = members.find(([, member]) => member !== leader) ?? [];
+    const [[, follower = leader] = [], other] = members.filter(([, member]) => member !== leader);
+    const [id = "", failing = leader] =
+      (victim === "leader" ? members.find(([, member]) => member === leader) : other) ?? [];
     const restart = async (): Promise<void> => {
-      await leader.kill();
+      await failing.kill();
       await writeAt(await this.launch(id));
     };
     const write = (): Promise<void> => writeAt(follower);
     await write();
-    return { pid: leader.pid, write, restart, [Symbol.asyncDispose]: () => Promise.resolve() };
+    return { pid: failing.pid, write, restart, [Symbol.asyncDispose]: () => Promise.resolve() };
   }
 
   async measure(job: Job): Promise<Measured> {
@@ -116,6 +121,7 @@ export class EmbeddedSystem implements Replicated {
     const leader = await this.leader();
     const follower = members.find((member) => member !== leader);
     const pids = members.map(({ pid }) => pid);
+    if (job.atAll === true) return measureWithAll(members, pids, job);
     return measureWith((job.atFollower === true ? follower : undefined) ?? leader, pids, job);
   }
 

@@ -1,11 +1,14 @@
 /** A process that calls `embed`: `service-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
+import { Keys } from "../load/target.ts";
 import { importFrom, THIS_BUILD } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { QuorateTarget } from "./target.ts";
 
-const { build, id, members, folder, thread } = JSON.parse(process.argv[2] ?? "") as MemberOptions;
+const { build, id, members, folder, thread, consistency, keepsReading } = JSON.parse(
+  process.argv[2] ?? "",
+) as MemberOptions;
 const { embed } = await importFrom(build, "quorate");
 const db = await embed({
   id,
@@ -15,7 +18,13 @@ const db = await embed({
   machines:
     build === THIS_BUILD.folder ? new URL("./counter-machine.js", import.meta.url) : undefined,
   thread,
+  // Version 0.2.0 refuses this option.
+  ...(consistency && { consistency }),
 });
+if (keepsReading === true) {
+  const keys = new Keys({ random: true });
+  setInterval(() => void db.get(keys.next()).catch(() => undefined), 1);
+}
 const target = new QuorateTarget(() => db, []);
 serveJobs(
   (job) => runLoad(target, job),

@@ -2,6 +2,7 @@
 
 import type { KvClient } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
+import { settle } from "../load/target.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import type { Connect } from "./build.ts";
 import { counter } from "./counter-machine.ts";
@@ -12,6 +13,8 @@ export class QuorateTarget implements Target {
   readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
+
+  #query: ((key: string) => Promise<unknown>) | undefined;
 
   constructor(connect: Connect, endpoints: readonly string[]) {
     this.#connect = () => connect({ endpoints });
@@ -24,15 +27,17 @@ export class QuorateTarget implements Target {
     await Promise.all(gone.map((client) => client.close()));
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
     this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
+    this.#query = job.inMachine === true ? this.#client(0).use(counter).text : undefined;
     if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients);
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
-    settle(this.#increment?.(key) ?? this.#client(token).put(key, value), token, outcome);
+    const whole = this.#query === undefined ? key : `counter/texts/${key}`;
+    settle(this.#increment?.(key) ?? this.#client(token).put(whole, value), token, outcome);
   }
 
   get(token: number, key: string, outcome: Outcome): void {
-    settle(this.#client(token).get(key), token, outcome);
+    settle(this.#query?.(key) ?? this.#client(token).get(key), token, outcome);
   }
 
   lock(token: number, outcome: Outcome): void {
@@ -66,11 +71,4 @@ function incrementing(
     client.transaction(async (tx) =>
       tx.put(`n/${key}`, Number((await tx.get(`n/${key}`)) ?? 0) + 1),
     );
-}
-
-function settle(call: Promise<unknown>, token: number, outcome: Outcome): void {
-  call.then(
-    () => outcome.done(token),
-    (error: unknown) => outcome.failed(token, error),
-  );
 }

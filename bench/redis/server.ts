@@ -52,6 +52,10 @@ export class RedisSystem implements SingleServer {
     return new RedisSystem(folder, port, server, await loadOn(port));
   }
 
+  get endpoint(): string {
+    return `127.0.0.1:${this.#port}`;
+  }
+
   async measure(job: Job): Promise<Measured> {
     return measureWith(this.#load, [this.#server.pid ?? 0], job);
   }

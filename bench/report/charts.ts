@@ -21,6 +21,9 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   certificates: "#b5651d",
   "etcd v3lock": "#8a5a2b",
   Redis: "#d1365e",
+  ioredis: "#d1365e",
+  "no reads": "#0f8a7e",
+  "no leases": "#0f8a7e",
   BullMQ: "#d1365e",
 };
 

@@ -30,6 +30,10 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   embedded: "Writes and reads from inside the members",
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",
+  "service-reads":
+    "One read at a time in a service on a follower, of 10,000 keys that it has read before",
+  "read-costs": "Writes while each of three services makes a lease read every millisecond",
+  ycsb: "The mixes of YCSB in three services, with lease reads and 10,000 zipfian keys",
   members: "Writes of 256 clients, by the number of members",
   values: "Writes of 16 clients, by the size of the value",
   security: "Writes of 256 clients without encryption, with a secret and with certificates",

@@ -9,6 +9,7 @@ import { measureEmbedding } from "./embedding.ts";
 import * as failover from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
+import { measureReadCosts, measureServiceReads, measureYcsb } from "./service-reads.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
 import { measureTransfer } from "./transfer.ts";
 import { measureWatch } from "./watch.ts";
@@ -33,6 +34,9 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   "single-jobs": alone(loads.measureSingleJobs),
   embedded: alone(loads.measureEmbedded),
   embedding: alone(measureEmbedding),
+  "service-reads": alone(measureServiceReads),
+  "read-costs": alone(measureReadCosts),
+  ycsb: alone(measureYcsb),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
   security: alone(loads.measureSecurity),

@@ -53,7 +53,7 @@ export async function measureEmbeddedFailover(run: Run, clusters: Clusters): Pro
   await failInTurns(run, systems, { what: "failover in ms, frozen, embed", signal: "SIGSTOP" });
 }
 
-async function failInTurns(
+export async function failInTurns(
   run: Run,
   systems: readonly Replicated[],
   { what, signal }: Scenario,

@@ -67,6 +67,8 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "single-jobs",
     "embedded",
     "embedding",
+    "service-reads",
+    "ycsb",
     "footprint",
     "verify",
     "core",
