@@ -23,7 +23,9 @@ export interface Call {
 export interface Shortcuts {
   /** See `KvClient.get`. */
   get(key: string, options?: ReadOptions): Promise<KvRead>;
-  /** Runs a query of a machine, whose options are valid. `send` lets a member do that. */
+  /** Runs a query of a machine on the kept values, if they are enough. The options are valid. */
+  queryAtOnce(machine: Machine, call: Call, options: ReadOptions): Promise<CallOutcome> | undefined;
+  /** Runs it after it has loaded the missing values. If that is not possible, `send` lets a member run it. */
   query(
     machine: Machine,
     call: Call,
@@ -55,10 +57,11 @@ export function machineClient<Definition extends Machine>(
       (await store.ask(call, rest)).answer.outcome;
     return own === undefined ? send(options) : own.query(machine, call, options, send);
   };
+  const atOnce = (call: Call) => own?.queryAtOnce(machine, call, options);
   return Object.freeze(
     Object.fromEntries([
       ...Object.keys(machine.commands).map((name) => [name, methodOf(machine, name, command)]),
-      ...Object.keys(machine.queries).map((name) => [name, methodOf(machine, name, query)]),
+      ...Object.keys(machine.queries).map((name) => [name, methodOf(machine, name, query, atOnce)]),
     ]),
   ) as MachineClient<Definition>;
 }
@@ -67,17 +70,20 @@ function methodOf(
   { name: machine }: Machine,
   name: string,
   send: (call: Call) => Promise<CallOutcome>,
+  atOnce?: (call: Call) => Promise<CallOutcome> | undefined,
 ): (...given: unknown[]) => Promise<unknown> {
   return async function method(...given) {
-    // Later, the stack would only have those callers that await this call.
-    const caller: { stack?: string } = {};
-    Error.captureStackTrace(caller, method);
     const stored = given.map((each, at) =>
       each === undefined
         ? undefined
         : orInvalid(() => toStored(each), `argument ${at + 1} of ${machine}.${name}: `),
     );
-    const outcome = await send({ type: "call", machine, name, arguments: stored });
+    const call = { type: "call", machine, name, arguments: stored } as const;
+    const answered = atOnce?.(call);
+    // Later, the stack would only have those callers that await this call. It takes longer than a query from memory, which never fails.
+    const caller: { stack?: string } = {};
+    if (answered === undefined) Error.captureStackTrace(caller, method);
+    const outcome = await (answered ?? send(call));
     if (outcome.type === "thrown") throw errorFrom(outcome, caller.stack ?? "");
     return outcome.value === undefined ? undefined : fromStored(outcome.value);
   };

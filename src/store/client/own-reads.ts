@@ -90,28 +90,32 @@ export class OwnReads implements Shortcuts {
     return this.#ask(member, key, isLease, options, this.#deadlineOf(options, now));
   }
 
-  query(
+  queryAtOnce(
+    machine: Machine,
+    call: Call,
+    options: ReadOptions,
+  ): Promise<CallOutcome> | undefined {
+    const now = this.#clock.now();
+    const run = this.#run(machine, call, options, now);
+    return typeof run === "object" ? this.#loop.pass(run, now) : undefined;
+  }
+
+  async query(
     machine: Machine,
     call: Call,
     options: ReadOptions,
     send: (options: ReadOptions) => Promise<CallOutcome>,
   ): Promise<CallOutcome> {
-    const { consistency = this.#calls.settings.consistency } = options;
-    const member = consistency === "lease" ? this.#memberFor(options) : undefined;
-    if (member === undefined) return send(options);
-    const now = this.#clock.now();
-    const first = this.#run(member, machine, call, now);
-    if (typeof first === "object") return this.#loop.pass(first, now);
-    if (first === undefined) return send(options);
+    const [member, now] = [this.#member, this.#clock.now()];
+    let run = this.#run(machine, call, options, now);
+    if (member === undefined || run === undefined) return await send(options);
     const deadline = this.#deadlineOf(options, now);
-    return (async () => {
-      let run: Run = first;
-      for (let loads = 0; typeof run === "string" && loads < MAX_LOADS; loads += 1) {
-        const found: Found | undefined = await this.#load(member, run, deadline, options);
-        run = found && this.#run(member, machine, call, this.#clock.now());
-      }
-      return typeof run === "object" ? this.#loop.admit(run) : send(this.#rest(options, deadline));
-    })();
+    for (let loads = 0; typeof run === "string" && loads < MAX_LOADS; loads += 1) {
+      const found: Found | undefined = await this.#load(member, run, deadline, options);
+      run = found && this.#run(machine, call, options, this.#clock.now());
+    }
+    if (typeof run === "object") return await this.#loop.admit(run);
+    return await send(this.#rest(options, deadline));
   }
 
   /** Returns the member, unless the call must fail, or the client uses another cluster. */
@@ -160,11 +164,13 @@ export class OwnReads implements Shortcuts {
   }
 
   /** Marks only rise, and each is checked after the lease. So all values were current at that one moment. */
-  #run(member: OwnMember, machine: Machine, call: Call, now: number): Run {
+  #run(machine: Machine, call: Call, options: ReadOptions, now: number): Run {
+    const { consistency = this.#calls.settings.consistency } = options;
+    const member = consistency === "lease" ? this.#memberFor(options) : undefined;
     const query = machine.queries[call.name];
     if (query === undefined || this.#asynchronous.has(query) || !areShort(call.arguments))
       return undefined;
-    if (!member.hasLease(now)) return undefined;
+    if (member?.hasLease(now) !== true) return undefined;
     let readsLeft = MAX_READS;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
