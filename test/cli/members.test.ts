@@ -119,6 +119,7 @@ async function answering(
     verify: never,
     repair: never,
     ready: never,
+    leaderAfter: never,
     on: () => undefined,
   };
   const logger = { info: () => undefined, warn: () => undefined, error: () => undefined };

@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { hasLease } from "../../src/raft/core/lease.ts";
+import { defaultRaftOptions, validateRaftOptions } from "../../src/raft/core/options.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS } from "./support/server.ts";
@@ -359,4 +360,10 @@ describe("rule 112: a lease rests only on promises", () => {
     a.read(0, true).receive(from("b", 1).heartbeatResponse(round));
     expect(hasLease(a.state, a.now)).toBe(false);
   });
+});
+
+test.each([-1, 501, NaN])("rule 122: a leaderGraceMs of %d is refused", (leaderGraceMs) => {
+  expect(validateRaftOptions({ ...defaultRaftOptions, id: "a", seed: 1, leaderGraceMs })).toEqual([
+    `leaderGraceMs must be a number from 0 to electionTimeoutMs (500), not ${leaderGraceMs}`,
+  ]);
 });

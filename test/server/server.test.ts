@@ -67,6 +67,7 @@ class World {
       changeMembers: (change, { signal }) => this.change(change, signal),
       cancelMemberChange: ({ signal }) => this.change("cancel", signal),
       ready: () => Promise.resolve(),
+      leaderAfter: () => Promise.reject(new Error("not part of this test")),
       verify: () => Promise.reject(new Error("not part of this test")),
       repair: () => Promise.reject(new Error("not part of this test")),
       transferLeadership: async (target, { signal }) => {

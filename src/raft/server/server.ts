@@ -269,7 +269,7 @@ export class ClientServer<Query, Result, Answer>
     const { id, address, currentTerm, clusterUid, members, stateMachine } = this.#host.status();
     const spreadMs = SPREAD_MS_PER_CLIENT * this.#shared.connections.size;
     const sender = { id, address, term: currentTerm, spreadMs };
-    const addresses = members.map(({ address }) => address);
+    const addresses = members.map((member) => member.address);
     this.#respond({ type: "cluster", clusterUid, addresses, stateMachine, sender });
   }
 

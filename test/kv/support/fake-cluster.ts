@@ -225,6 +225,7 @@ export class FakeCluster implements ClientLink {
         return { index: this.index, members: this.#status(node).members };
       },
       ready: () => Promise.resolve(),
+      leaderAfter: () => Promise.reject(new Error("not part of this test")),
       verify: () => Promise.reject(new Error("not part of this test")),
       repair: () => Promise.reject(new Error("not part of this test")),
       transferLeadership: async (target, { signal }) => {

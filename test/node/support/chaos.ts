@@ -67,7 +67,7 @@ export function conditionsOf(seed: number): Conditions {
       snapshot,
     },
     applyMs: oneOf([0, 0, 3]),
-    ballastBytes: oneOf([0, 0, 0, 300_000]),
+    ballastBytes: oneOf([0, 0, 0, 900_000]),
     diskMs: oneOf([0, 5, 40]),
     steps: 160,
     blackouts: random() < 0.3,
