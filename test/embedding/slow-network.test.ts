@@ -30,7 +30,7 @@ test("store rule 140: the client of embed learns of a new leader from its own me
   onTestFinished(() => connect.mockRestore());
   const db = await embed({ data: await temporaryFolder(), thread: false, logger });
   onTestFinished(() => db.close());
-  const { leaderAfter } = connect.mock.calls[0]?.[0] as KvClientOptions;
+  const { leaderAfter } = (connect.mock.calls[0]?.[0] ?? {}) as KvClientOptions;
   const stop = new AbortController();
 
   const first = await leaderAfter?.(0, stop.signal);

@@ -162,12 +162,12 @@ const SESSION_COMMANDS: Record<SessionCommand["type"], Attempt> = {
 
 const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
   ready: [STATUS, members({ type: "ready" })],
-  successor: [STATUS, members({ type: "successor", term: 0 })],
   change: [MEMBERS, members({ type: "change", change: { remove: ["n1"] }, repeated: false })],
   cancel: [MEMBERS, members({ type: "cancel" })],
   transfer: [MEMBERS, members({ type: "transfer", target: "n2", from: "" })],
   verify: [VERIFY, members({ type: "verify" })],
   repair: [VERIFY, members({ type: "repair", from: undefined })],
+  successor: [STATUS, members({ type: "successor", term: 0 })],
 };
 
 const COMMAND_ROWS: Record<CommandType, string> = {

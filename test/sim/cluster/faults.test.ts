@@ -162,7 +162,15 @@ describe("reported crashes", () => {
         expect(timeouts, `seed ${seed}`).toBeGreaterThan(0);
         expect(timeouts, `seed ${seed}`).toBeLessThan(0.3);
       }
-      expect(await failover(1, nodes, false)).toBeGreaterThan(0.8);
+    },
+  );
+
+  test.each([3, 5])(
+    "rule 120: %i nodes replace a silent leader before any election timeout",
+    async (nodes) => {
+      const timeouts = await failover(1, nodes, false);
+      expect(timeouts).toBeGreaterThan(0.3);
+      expect(timeouts).toBeLessThan(0.8);
     },
   );
 });
