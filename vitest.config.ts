@@ -19,6 +19,7 @@ const SEPARATE: Readonly<Record<string, readonly string[]>> = {
   "test:postgres": ["test/acceptance/postgres/**"],
   "test:upgrade": ["test/acceptance/upgrade.test.ts"],
   "check:setups": ["test/setups/installed.test.ts"],
+  "check:frameworks": ["test/setups/frameworks.test.ts"],
 };
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */

@@ -28,9 +28,12 @@ const machines = textOf("docs/state-machine.md");
 const jobs = textOf("docs/jobs.md");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
-  readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map(
-    (name) => `${folder}/${name}`,
-  );
+  readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
+    // An example can have been installed and built.
+    if (/^(?:node_modules|build|dist|\.next|\.svelte-kit)$/.test(entry.name)) return [];
+    const path = `${folder}/${entry.name}`;
+    return entry.isDirectory() ? [path, ...filesIn(path)] : [path];
+  });
 const FOLDERS = ["src", "sim", "bench", "test", "docs", "examples", "deploy"];
 const paths = FOLDERS.flatMap(filesIn);
 const documents = [
@@ -514,7 +517,7 @@ const exists = (name: string): boolean =>
 test("all files and folders that the documents name exist", () => {
   // A document may leave out the beginning of a path. The changelog also names what is gone.
   const named = new RegExp(
-    String.raw`(?<![\w./-])(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
+    String.raw`(?<![\w./\]-])(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
     "g",
   );
   const missing = documents
@@ -545,7 +548,10 @@ test("all npm scripts in the documents exist", () => {
   const texts = documents.map(textOf).join("\n");
   const named = [...texts.matchAll(/npm run ([a-z:]+)/g)].map(([, name]) => name ?? "");
   expect(named.length).toBeGreaterThan(0);
-  expect(named.filter((name) => manifest.scripts[name] === undefined)).toEqual([]);
+  const { scripts } = JSON.parse(textOf("examples/nextjs/package.json")) as typeof manifest;
+  expect(named.filter((name) => (manifest.scripts[name] ?? scripts[name]) === undefined)).toEqual(
+    [],
+  );
 });
 
 test("the table of entry points matches the exports of the package", async () => {

@@ -13,7 +13,10 @@ import { expect, onTestFinished, test } from "vitest";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-const guides = readdirSync(join(root, "docs")).filter((name) => name.endsWith(".md"));
+/** The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run check:frameworks` runs. */
+const guides = readdirSync(join(root, "docs")).filter(
+  (name) => name.endsWith(".md") && name !== "frameworks.md",
+);
 const documents = ["README.md", ...guides.map((name) => `docs/${name}`)];
 
 interface Block {

@@ -7,10 +7,15 @@ import { expect, test, vi } from "vitest";
 import { freePorts, PATIENCE_MS } from "../cli/support.ts";
 import { ask, IDS, memberEnvironment, Project, ROOT } from "../support/example.ts";
 
+const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
+
 const OWNER = /A1 belongs to (\w+)\n/g;
 
 test("the examples in TypeScript compile in strict mode, and have no casts", () => {
-  const files = readdirSync(join(ROOT, "examples"), { recursive: true, encoding: "utf8" })
+  const files = ["first", "fastify"]
+    .flatMap((folder) =>
+      readdirSync(join(ROOT, "examples", folder)).map((name) => join(folder, name)),
+    )
     .filter((name) => name.endsWith(".ts"))
     .map((name) => join(ROOT, "examples", name));
   const options =
@@ -23,6 +28,23 @@ test("the examples in TypeScript compile in strict mode, and have no casts", () 
   expect(compiled).toMatchObject({ status: 0, stdout: "" });
   const code = files.map((file) => readFileSync(file, "utf8").replaceAll(/\/[/*].*/g, ""));
   expect(code.join("").match(/.*(\bas\b|\bany\b|\w![.,;)]).*/g)).toBeNull();
+});
+
+test("the guide to frameworks quotes whole files of its examples, which have the same machine", () => {
+  const [, ...sections] = textOf("docs/frameworks.md").split(/^##? /m);
+  const folders = ["express", "express", "nestjs", "nextjs", "sveltekit"];
+  const quotes = sections.flatMap((text, at) =>
+    [...text.matchAll(/```ts\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
+      path: `examples/${folders[at]}/${file}`,
+      code,
+    })),
+  );
+  const shops = ["nestjs/src", "nextjs/lib", "sveltekit/src/lib/server"].map((folder) =>
+    textOf(`examples/${folder}/shop.ts`),
+  );
+
+  expect(quotes.map(({ code }) => code)).toEqual(quotes.map(({ path }) => textOf(path)));
+  expect(new Set(shops)).toEqual(new Set([quotes[0]?.code]));
 });
 
 test("the first program runs alone, ends after Ctrl-C, and has its data after a restart", async () => {

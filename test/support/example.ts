@@ -22,7 +22,7 @@ export type Environment = Readonly<Record<string, string>>;
 export class Project {
   readonly folder: string;
 
-  private constructor(folder: string) {
+  protected constructor(folder: string) {
     this.folder = folder;
   }
 
@@ -88,6 +88,12 @@ export class Running {
   /** Waits until `count` processes of the Fastify example listen. Returns their ids. */
   async listening(count: number = 1): Promise<readonly number[]> {
     return (await this.shows(/process (\d+) listens/g, count)).map(Number);
+  }
+
+  /** Does the same as Ctrl-C in a terminal. Resolves when the process and its children have ended. */
+  async interrupt(): Promise<void> {
+    if (this.#child.pid !== undefined) process.kill(-this.#child.pid, "SIGINT");
+    await this.#closed;
   }
 
   /** Sends a signal. Resolves with the exit code when the process and its children have ended. */

@@ -24,7 +24,9 @@ export function callLibc(declaration: string, ...values: readonly unknown[]): nu
 
 function loadKoffi(): typeof koffiModule {
   try {
-    return createRequire(import.meta.url)("koffi") as typeof koffiModule;
+    // In this form, tools that collect the files of a deployment find the package.
+    const require = createRequire(import.meta.url);
+    return require("koffi") as typeof koffiModule;
   } catch (cause) {
     throw cannotLoad("koffi", cause);
   }

@@ -23,7 +23,7 @@ import type { FileId } from "../../raft/util/folders.ts";
  * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong
  * together.
  */
-const GUARD = "guard";
+export const GUARD = "guard";
 
 /** Name of the subfolder with the data of the store. */
 export const STATE = "state";

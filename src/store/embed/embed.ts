@@ -6,6 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { isDeepStrictEqual } from "node:util";
+import { workerData } from "node:worker_threads";
 import { callRules } from "../../raft/client/calls.ts";
 import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../../raft/client/options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
@@ -26,12 +27,11 @@ import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import { ALIVE, respond } from "./respond.ts";
 import type { Answer } from "./respond.ts";
-import { withOwnChannel } from "./own-channel.ts";
 import { settingsOf } from "./options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
-import { Supervisor } from "./supervisor.ts";
-import type { MemberEvents } from "./supervisor.ts";
-import { isMemberThread, serveInThread } from "./start-thread.ts";
+import { reloading } from "./reload.ts";
+import type { Started } from "./reload.ts";
+import type { MemberEvents, Supervisor } from "./supervisor.ts";
 
 /** The member of a data folder, whichever process runs it. */
 export interface EmbeddedMember extends EventEmitter<MemberEvents> {
@@ -77,6 +77,9 @@ export interface Connected extends KvClient {
   setCredentials(changes: Credentials): Promise<void>;
 }
 
+// oxlint-disable-next-line no-underscore-dangle -- webpack defines this name in its bundles.
+declare const __webpack_require__: unknown;
+
 /** Maximum time in milliseconds for the member to answer, which includes a change of its process. */
 const ANSWER_WITHIN_MS = 3000;
 const RETRY_MS = 50;
@@ -99,28 +102,29 @@ const OWN_LINK =
  */
 export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
   const given = settingsOf(options);
+  const isMemberThread = isObject(workerData) && "quorateMember" in workerData;
+  if (isMemberThread || (options.thread === false && isCalledFrom(given.machines))) {
+    const text =
+      "the module of the machines calls embed: move the machines to a module that does not import the rest of the service";
+    throw rejection("RAFT_INVALID_OPTION", text);
+  }
+  if (options.reload === true) return reloading(options, given, () => start(options, given));
+  return (await start(options, given)).db;
+}
+
+async function start(options: EmbedOptions, given: Settings): Promise<Started<Embedded>> {
   // Checks the credentials also in a process that does not run the member yet.
   const security = options.link ? undefined : new Security(given.tcp, "member");
   const settings = { ...given, tcp: { ...given.tcp, ...security?.credentials } };
   const { secret, tls } = settings.tcp;
   const { thread = true, timeoutMs, leaseTtlMs, clusterId, electionTimeoutMs = 0 } = options;
-  if (isMemberThread() || (!thread && isCalledFrom(settings.machines))) {
-    const text =
-      "the module of the machines calls embed: move the machines to a module that does not import the rest of the service";
-    throw rejection("RAFT_INVALID_OPTION", text);
-  }
   const { id, address } = settings.member;
   const link = options.link ?? new TcpClientLink({ secret, tls, clusterId });
   const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
-  // A program that only calls connect, or whose member has a thread, does not load the member.
-  const serve = thread ? serveInThread : (await import("./serve.ts")).serve;
+  const { supervise } = await loadSupervisor();
   let onClient: ((reads: OwnReads) => void) | undefined;
   const reads = new Promise<OwnReads>((resolve) => (onClient = resolve));
-  const supervisor = new Supervisor(
-    settings,
-    (current, service) => withOwnChannel(reads, (own) => serve({ ...current, own }, service)),
-    logger,
-  );
+  const supervisor = await supervise(settings, { thread, reads, logger });
   try {
     const note = await supervisor.started;
     const client = KvClient.connect({
@@ -135,12 +139,13 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
       logger,
     });
     onClient?.(new OwnReads(client));
-    return withMember(client, id, supervisor, async (changes) => {
+    const db = withMember(client, id, supervisor, async (changes) => {
       if (security === undefined) return throwIfInvalid([OWN_LINK]);
       security.update(changes, id);
       (link as TcpClientLink).setCredentials({ secret: changes.secret, tls: changes.tls });
       await supervisor.renew(security.credentials);
     });
+    return { db, supervisor, logger };
   } catch (error) {
     await supervisor.close();
     throw error;
@@ -165,6 +170,20 @@ export function connect(options: string | readonly string[] | ConnectOptions): C
         resolve((link as TcpClientLink).setCredentials(changes));
       }),
   });
+}
+
+/**
+ * A program that only calls `connect` must neither load nor bundle the code from here on, which needs native packages. Turbopack and webpack
+ * evaluate this condition and skip the import. A comment such as `webpackIgnore` would also keep the files out of the standalone output of Next.js.
+ */
+async function loadSupervisor() {
+  if ((process as { turbopack?: boolean }).turbopack || typeof __webpack_require__ === "function") {
+    const text =
+      'embed does not work from within a bundle: leave quorate out of it, with serverExternalPackages: ["quorate"] in Next.js, externals in webpack, or --external quorate in ncc';
+    throw new RaftError("RAFT_UNSUPPORTED", text);
+  } else {
+    return await import("./supervisor.ts");
+  }
 }
 
 function withMember(

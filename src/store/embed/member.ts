@@ -108,7 +108,8 @@ async function load(url: Machines | undefined): Promise<readonly Machine[] | und
     const text = `cannot load the machines in ${url}: ${messageOf(cause)}${advice}`;
     throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
   })) as Readonly<Record<string, unknown>>;
-  const found = machinesIn(exported);
+  // Node does not find all names that a CommonJS module exports, but its default export has them.
+  const found = machinesIn([exported, exported["default"] ?? {}].flatMap(Object.values));
   if (found.length > 0) return found;
   const text = `${url} exports no machine: export the result of defineMachine`;
   throw new RaftError("RAFT_INVALID_OPTION", text);
@@ -117,7 +118,7 @@ async function load(url: Machines | undefined): Promise<readonly Machine[] | und
 function adviceFor(error: unknown): string {
   const code = codeOf(error);
   if (code === "ERR_MODULE_NOT_FOUND")
-    return ". Name the file that Node runs: the .js file after tsc, the .ts file with type stripping. In a bundle or a test, pass a list of machines with thread: false";
+    return ". Name the file that Node runs: the .js file after tsc, the .ts file with type stripping. Node loads it without your bundler, so it must be deployed with the files that it imports, and its imports need extensions and no aliases. Otherwise pass a list of machines with thread: false";
   if (code === "ERR_UNKNOWN_FILE_EXTENSION")
     return ". This version of Node does not run TypeScript: name the compiled file, install tsx, or pass a list of machines with thread: false";
   return "";

@@ -3,24 +3,27 @@
  *
  * ```
  * <folder>/flock          locked by the process that runs the member
- * <folder>/member.json    the note of the running member
- * <folder>/alone          exists while the cluster that was founded here has never had another member
+ * <folder>/member         the note of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
+ * <folder>/member.json    the same note for version 0.2.0
+ * <folder>/alone          exists while the cluster that was founded here has never had another member, and has the last port of its member
  * ```
  */
 
-import { existsSync } from "node:fs";
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Role, Term } from "../../raft/core/types.ts";
 import { RaftError } from "../../raft/errors.ts";
 import type { LeaderHint } from "../../raft/errors.ts";
 import type { MemberStatus } from "../../raft/interfaces/members.ts";
-import { PRIVATE_FILE, syncFolder } from "../../raft/util/folders.ts";
+import { PRIVATE_FILE } from "../../raft/util/folders.ts";
 import { hasData } from "./data-folder.ts";
 import type { Settings } from "./options.ts";
 
-const NOTE = "member.json";
-const ALONE = "alone";
+export const NOTE = "member";
+const OLD_NOTE = "member.json";
+export const ALONE = "alone";
 
 /** Describes a running member. */
 export interface Note {
@@ -32,42 +35,72 @@ export interface Note {
   readonly term: Term;
   readonly leader: LeaderHint | undefined;
   readonly members: readonly MemberStatus[];
+  /** The process that runs the member. Version 0.2.0 leaves it out. */
+  readonly pid?: number;
+  /** The result of `fingerprintOf` for the machines that the member has loaded. */
+  readonly machines?: string | undefined;
 }
 
-/** Resolves with `undefined` if no member runs. */
-export async function readNote(folder: string): Promise<Note | undefined> {
-  try {
-    return JSON.parse(await readFile(join(folder, NOTE), "utf8")) as Note;
-  } catch {
-    return undefined;
+/** Returns `undefined` if no member runs. A member that was killed leaves its note behind. */
+export function readNote(folder: string): Note | undefined {
+  // Each version removes the old note when it starts, but only this one removes the new note.
+  for (const name of [OLD_NOTE, NOTE]) {
+    try {
+      return JSON.parse(readFileSync(join(folder, name), "utf8")) as Note;
+    } catch {
+      // The other one may exist.
+    }
   }
+  return undefined;
 }
 
 /** Replaces the note in one step. */
-export async function writeNote(folder: string, note: Note): Promise<void> {
-  const path = join(folder, NOTE);
-  await writeFile(`${path}.new`, JSON.stringify(note), { mode: PRIVATE_FILE });
-  await rename(`${path}.new`, path);
+export async function writeNote(
+  folder: string,
+  note: Note,
+  { sharesWithOld }: Settings,
+): Promise<void> {
+  for (const name of sharesWithOld ? [NOTE, OLD_NOTE] : [NOTE]) {
+    const path = join(folder, name);
+    await writeFile(`${path}.new`, JSON.stringify(note), { mode: PRIVATE_FILE });
+    await rename(`${path}.new`, path);
+  }
   if (note.members.length > 1) await rm(join(folder, ALONE), { force: true });
 }
 
 export async function removeNote(folder: string): Promise<void> {
-  await rm(join(folder, NOTE), { force: true });
+  for (const name of [NOTE, OLD_NOTE]) await rm(join(folder, name), { force: true });
 }
 
-/** Records whether a new folder is founded alone. The caller must have locked it. */
-export async function markFounding(folder: string, { others }: Settings): Promise<void> {
-  if (hasData(folder)) return;
-  if (others.length > 0) await rm(join(folder, ALONE), { force: true });
-  else await writeFile(join(folder, ALONE), "", { mode: PRIVATE_FILE });
-  await syncFolder(folder);
+/** Returns a hash of the code of machines, without the modules that they import. */
+export function fingerprintOf(machines: Settings["machines"]): string | undefined {
+  if (machines === undefined) return undefined;
+  const code =
+    typeof machines === "string"
+      ? sourceOf(machines)
+      : JSON.stringify(machines, (_, value: unknown) =>
+          typeof value === "function" ? String(value) : value,
+        );
+  return createHash("sha256").update(code).digest("base64url");
+}
+
+/** With a loader such as tsx, the URL need not name a file. */
+function sourceOf(url: string): string {
+  try {
+    return readFileSync(new URL(url), "utf8");
+  } catch {
+    return url;
+  }
+}
+
+export function isAlone(folder: string): boolean {
+  return existsSync(join(folder, ALONE));
 }
 
 /** Throws `RAFT_WRONG_MEMBERS` if a folder of a cluster of one gets peers, or that of a larger cluster gets none. */
 export function assertSameKind(folder: string, { others, member }: Settings): void {
   if (!hasData(folder)) return;
-  const isAlone = existsSync(join(folder, ALONE));
-  if (isAlone && others.length > 0) {
+  if (isAlone(folder) && others.length > 0) {
     throw new RaftError(
       "RAFT_WRONG_MEMBERS",
       `${folder} was founded as a cluster of one, so it cannot be started with peers. If its data is not needed, delete the folder. ` +
@@ -75,7 +108,7 @@ export function assertSameKind(folder: string, { others, member }: Settings): vo
         "When they have joined, this instance accepts peers, too",
     );
   }
-  if (!isAlone && member.address === undefined) {
+  if (!isAlone(folder) && member.address === undefined) {
     const text = `${folder} does not belong to a cluster of one: set peers or QUORATE_PEERS, or the option address`;
     throw new RaftError("RAFT_WRONG_MEMBERS", text);
   }

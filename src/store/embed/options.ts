@@ -1,8 +1,9 @@
 /** The options of `embed`, with their checks, their defaults and the environment variables. */
 
+import { createRequire } from "node:module";
 import { hostname, networkInterfaces } from "node:os";
 import { resolve } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
@@ -61,10 +62,16 @@ export interface EmbedOptions
   /** Whether the member asks to be added if the peers have a cluster without it. Default `false`. */
   readonly join?: boolean | undefined;
   /**
-   * The URL of a module, such as `new URL("./shop.js", import.meta.url)`. The member uses all machines that it exports. With
-   * `thread: false`, also a list of machines.
+   * The URL or the path of a module, such as `new URL("./shop.js", import.meta.url)` or `require.resolve("./shop")`. A relative path begins
+   * in the working directory. The member uses all machines that the module exports. With `thread: false`, also a list of machines.
    */
   readonly machines?: URL | Machines | undefined;
+  /**
+   * Set this under a development server with hot reload, such as that of Next.js or Vite. All calls with this option and the same data folder
+   * then return the same client, on which a new worker, cron job or candidate replaces the one with the same name. Unless `NODE_ENV` is
+   * `production`, each later call also stops all of these, and starts the member again with the new machines. Default `false`.
+   */
+  readonly reload?: boolean | undefined;
   /** Whether the member runs in a worker thread, where a blocked event loop of the service does not disturb it. Default `true`. */
   readonly thread?: boolean | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
@@ -85,12 +92,16 @@ export interface Settings extends MemberSettings {
   /** The addresses of the other peers. */
   readonly others: readonly string[];
   readonly asksToJoin: boolean;
+  /** Whether a process of version 0.2.0 has run the member while this one waited. Others of that version may still need its note. */
+  readonly sharesWithOld?: boolean;
 }
 
 interface Peer {
   readonly id: string;
   readonly address: string;
 }
+
+export const DEFAULT_FOLDER = "quorate-data";
 
 const reachable = must("host:port with a port from 1 to 65535", isReachable);
 
@@ -105,9 +116,10 @@ const rules: Rules<keyof EmbedOptions> = {
   address: reachable,
   join: trueOrFalse,
   machines: must(
-    "the URL of a module, or a list of machines",
+    "the URL or the path of a module, or a list of machines",
     (value) => typeof value === "string" || value instanceof URL || Array.isArray(value),
   ),
+  reload: trueOrFalse,
   thread: trueOrFalse,
   logger: hasMethods("info", "warn", "error"),
   ...memberCredentialRules,
@@ -150,7 +162,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
   const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot, verifyEveryMs } = given;
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
   return {
-    data: given.storage ?? resolve(given.data ?? variable("DATA") ?? "quorate-data"),
+    data: given.storage ?? resolve(given.data ?? variable("DATA") ?? DEFAULT_FOLDER),
     storage: { quotaBytes, reserveBytes },
     commandTimeoutMs: given.commandTimeoutMs,
     watchHistoryBytes: given.watchHistoryBytes,
@@ -181,12 +193,30 @@ function contradictionsIn(
   address: string | undefined,
   id: string,
 ): readonly string[] {
-  const { thread = true, machines, storage, transport, link, data, listen } = options;
+  const {
+    thread = true,
+    machines,
+    storage,
+    transport,
+    link,
+    data,
+    listen,
+    reload = false,
+  } = options;
   const ids = peers.map((peer) => peer.id).join(", ");
   const problems = [
     thread &&
       Array.isArray(machines) &&
       'functions cannot be passed to a thread: pass the module of the machines, as in machines: new URL("./machines.js", import.meta.url), or set thread: false',
+    machines instanceof URL &&
+      !URL.canParse(machines.href) &&
+      `a bundler has replaced the URL of the machines by ${machines.href}: pass the path of their source file, as in machines: join(process.cwd(), "lib/shop.ts")`,
+    reload && (storage ?? transport) && "reload excludes storage and transport",
+    reload &&
+      !thread &&
+      machines !== undefined &&
+      !Array.isArray(machines) &&
+      "reload with thread: false needs a list of machines, because Node loads a module only once",
     thread && (storage ?? transport) && "storage and transport need thread: false",
     storage && data !== undefined && "storage and data exclude each other",
     transport &&
@@ -239,9 +269,14 @@ function isReachable(value: unknown): boolean {
   return typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0;
 }
 
-/** Returns the URL of a module. A path is relative to the working directory. */
+/** Returns the URL of a module. A path is relative to the working directory, and can lack its extension as in `require`. */
 export function moduleUrl(module: string | URL): string {
-  return (
-    typeof module === "string" && !module.startsWith("file:") ? pathToFileURL(module) : module
-  ).toString();
+  if (typeof module !== "string" || module.startsWith("file:")) return module.toString();
+  const url = pathToFileURL(module);
+  try {
+    return pathToFileURL(createRequire(url).resolve(fileURLToPath(url))).href;
+  } catch {
+    // The import reports this, or a loader finds the file.
+    return url.href;
+  }
 }

@@ -2,9 +2,11 @@
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import type { AddressInfo } from "node:net";
-import { messageOf } from "../../raft/errors.ts";
+import { join } from "node:path";
+import { messageOf, storageFailure } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { ClientLink, Transport } from "../../raft/interfaces/transport.ts";
@@ -14,10 +16,11 @@ import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../raft/transport/tcp.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { Scope } from "../../raft/util/scope.ts";
+import { prepareFolder } from "./founding.ts";
 import { HealthServer } from "./health-server.ts";
 import { runMember } from "./member.ts";
 import type { Member } from "./member.ts";
-import { writeNote } from "./notes.ts";
+import { ALONE, fingerprintOf, writeNote } from "./notes.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 
@@ -44,7 +47,13 @@ export async function serve(
 ): Promise<void> {
   const { transport, link } = networkOf(settings, onRenewable);
   const { data, member: options, tcp } = settings;
-  const { id, address = await freeAddress() } = options;
+  if (typeof data === "string") {
+    await prepareFolder(data, settings, logger).catch((error: unknown) => {
+      throw storageFailure(error, `cannot run the member of ${data}`);
+    });
+  }
+  const { id, address = await addressAlone(data) } = options;
+  const origin = { pid: process.pid, machines: fingerprintOf(settings.machines) };
   const members = options.members ?? (options.join ? undefined : [{ id, address }]);
   const path = `/${randomUUID()}`;
   const server = await HealthServer.listen("127.0.0.1:0", path);
@@ -55,12 +64,12 @@ export async function serve(
 
   const publish = (member: Member): void => {
     const { role, currentTerm: term, leaderHint: leader, members: list } = member.status();
-    const note = { id, address, health, role, term, leader, members: list };
+    const note = { id, address, health, role, term, leader, members: list, ...origin };
     onNote(note);
     newest = note;
     if (typeof data !== "string") return;
     written = written
-      .then(() => (note === newest ? writeNote(data, note) : undefined))
+      .then(() => (note === newest ? writeNote(data, note, settings) : undefined))
       .catch((error: unknown) =>
         logger.warn(`other processes may not find this member: ${messageOf(error)}`),
       );
@@ -115,14 +124,25 @@ function networkOf(
   return { transport, link };
 }
 
+/** Returns an address for a cluster of one. It keeps its last port if that is free, so that a tool such as the dashboard survives a restart. */
+async function addressAlone(data: Settings["data"]): Promise<string> {
+  if (typeof data !== "string") return `127.0.0.1:${await freePort(0)}`;
+  const file = join(data, ALONE);
+  const last = Number(await readFile(file, "utf8"));
+  const port = await freePort(last).catch(() => freePort(0));
+  // The disk may be full.
+  if (port !== last) await writeFile(file, String(port)).catch(() => undefined);
+  return `127.0.0.1:${port}`;
+}
+
 /** A member must know its address before it listens. If another program takes the port in between, the start is repeated. */
-async function freeAddress(): Promise<string> {
+async function freePort(wanted: number): Promise<number> {
   // Without `exclusive`, all workers of `node:cluster` would get the same port, and their primary would hold it.
-  const server = createServer().listen({ host: "127.0.0.1", port: 0, exclusive: true });
+  const server = createServer().listen({ host: "127.0.0.1", port: wanted, exclusive: true });
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
   await once(server.close(), "close");
-  return `127.0.0.1:${port}`;
+  return port;
 }
 
 /**

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { MessageChannel, receiveMessageOnPort, Worker, workerData } from "node:worker_threads";
+import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
 import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
@@ -11,10 +11,11 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
-import { isObject } from "../../raft/util/check-options.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
+import { flagsOfProcess } from "./preloads.ts";
+import type { NewThread } from "./preloads.ts";
 import type { Service } from "./serve.ts";
 
 export interface ThreadData {
@@ -45,18 +46,17 @@ const BOOTSTRAP = `import("node:worker_threads").then(async ({ workerData: { ent
   await import(entry);
 }).catch((error) => process.nextTick(() => { throw error; }));`;
 
-/** Whether this code runs in the thread of a member. */
-export function isMemberThread(): boolean {
-  return isObject(workerData) && "quorateMember" in workerData;
-}
-
 /** Like `serve`, in a new thread. Settles when the thread has ended, and so has closed all its files. */
-export async function serveInThread(settings: Settings, service: Service): Promise<void> {
+export async function serveInThread(
+  settings: Settings,
+  service: Service,
+  newThread: NewThread,
+): Promise<void> {
   const entry = entryOfThread();
   const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
   const { port1: port, port2 } = new MessageChannel();
   const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx: tsxFor(modules) };
-  const thread = new Worker(BOOTSTRAP, {
+  const thread = newThread(BOOTSTRAP, {
     eval: true,
     workerData: data,
     transferList: settings.own === undefined ? [port2] : [port2, settings.own.port],
@@ -106,9 +106,12 @@ export async function serveInThread(settings: Settings, service: Service): Promi
 
 function entryOfThread(): string {
   // A bundle in the format CommonJS has no `import.meta.url`.
-  const own = (import.meta.url as string | undefined) ?? "";
-  const entry = own.replace(/start-thread(\.[jt]s)$/, "thread-main$1");
-  if (entry !== own && existsSync(fileURLToPath(entry))) return entry;
+  if ((import.meta.url as string | undefined) !== undefined) {
+    // In this form, tools that collect the files of a deployment find the program.
+    const { href } = new URL("./thread-main.js", import.meta.url);
+    const entry = import.meta.url.endsWith(".ts") ? href.replace(/js$/, "ts") : href;
+    if (existsSync(fileURLToPath(entry))) return entry;
+  }
   throw new RaftError(
     "RAFT_UNSUPPORTED",
     "cannot find the program of the member's thread. If this program is a bundle, leave quorate out of it, or set thread: false",
@@ -120,7 +123,7 @@ function entryOfThread(): string {
  * Node cannot run one of the `modules` by itself, and tsx is installed.
  */
 function tsxFor(modules: readonly string[]): string | undefined {
-  const flags = [...process.execArgv, ...(process.env["NODE_OPTIONS"] ?? "").split(" ")];
+  const flags = flagsOfProcess().preloads;
   const loader = flags.find((flag) => /(?:^|[=/])tsx(?:$|\/(?:esm|dist\/loader\.mjs)$)/.test(flag));
   const stripsTypes = Boolean(Reflect.get(process.features, "typescript"));
   const isNeeded = !stripsTypes && modules.some((url) => /\.[cm]?ts$/.test(url));

@@ -11,11 +11,15 @@ import { createFolder, lockFolder } from "../../raft/util/folders.ts";
 import type { FileId } from "../../raft/util/folders.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { assertSameData, guardOf } from "./data-folder.ts";
-import { assertSameKind, markFounding, readNote, removeNote } from "./notes.ts";
+import { assertSameKind, fingerprintOf, readNote, removeNote } from "./notes.ts";
 import type { Note } from "./notes.ts";
+import type { OwnReads } from "../client/own-reads.ts";
+import { withOwnChannel } from "./own-channel.ts";
+import { avoidingPreloads } from "./preloads.ts";
 import type { Settings } from "./options.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import type { Renew, Service } from "./serve.ts";
+import { serveInThread } from "./start-thread.ts";
 
 /** Events of the member of a data folder. Processes that do not run it get them a little later, and can miss short states. */
 export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "members"> {
@@ -44,6 +48,26 @@ const CURABLE: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_STORAGE_FAILED",
 ]);
 
+/** Starts to keep a member running, in a thread of its own or in this one. */
+export async function supervise(
+  settings: Settings,
+  {
+    thread,
+    reads,
+    logger,
+  }: { readonly thread: boolean; readonly reads: Promise<OwnReads>; readonly logger: Logger },
+): Promise<Supervisor> {
+  // A program whose member has a thread does not load the member itself.
+  const serve = thread ? undefined : (await import("./serve.ts")).serve;
+  const start = (current: Settings, service: Service): Promise<void> =>
+    serve === undefined
+      ? avoidingPreloads(current, service, (watched, newThread) =>
+          withOwnChannel(reads, (own) => serveInThread({ ...current, own }, watched, newThread)),
+        )
+      : withOwnChannel(reads, (own) => serve({ ...current, own }, service));
+  return new Supervisor(settings, start, logger);
+}
+
 export class Supervisor {
   readonly events: EventEmitter<MemberEvents> = new EventEmitter();
   /** Resolves with the first note of the member, in this process or another one. Rejects if this process cannot start it. */
@@ -58,17 +82,21 @@ export class Supervisor {
   /** Set while this process runs the member. */
   #renew: Renew | undefined;
   readonly #folder: string | undefined;
-  readonly #service: Service;
+  readonly #logger: Logger;
   readonly #serve: (settings: Settings, service: Service) => Promise<void>;
-  readonly #closing = new AbortController();
-  readonly #ended: Promise<void>;
+  /** Aborts at `close` and at `restart`. */
+  #closing = new AbortController();
+  #isClosed = false;
+  #isReload = false;
+  #ended: Promise<void> = Promise.resolve();
   /** Emits each change of `note`. The application can remove the listeners of `events`. */
   readonly #notes = new EventEmitter<{ note: [] }>();
   /** The note that the last events have described. */
   #last: Note | undefined;
   /** The file that identifies the data of the member, once it has run in this process or another one. */
   #guard: FileId | undefined;
-  #onStarted: (note: Note) => void = () => undefined;
+  /** Set until the member has started. */
+  #onStarted: ((note: Note) => void) | undefined;
 
   constructor(
     settings: Settings,
@@ -78,16 +106,25 @@ export class Supervisor {
     this.#settings = settings;
     this.#folder = typeof settings.data === "string" ? settings.data : undefined;
     this.#serve = serve;
-    this.#service = {
-      signal: this.#closing.signal,
-      logger,
-      onNote: (note) => this.#onNote(note),
-      onRenewable: (renew) => (this.#renew = renew),
-    };
-    const started = new Promise<Note>((resolve) => (this.#onStarted = resolve));
-    const running = this.#run();
-    this.started = Promise.race([started, running.then(() => started)]);
-    this.#ended = running.catch((error: unknown) => this.#onFailure(error));
+    this.#logger = logger;
+    this.started = this.#start();
+  }
+
+  /** Starts the member again with other machines, also after a failure. Settles like `started`. */
+  async restart(machines: Settings["machines"]): Promise<void> {
+    this.#closing.abort();
+    await this.#ended;
+    if (this.#isClosed) throw rejection("RAFT_STOPPED", "the member was closed");
+    this.#settings = { ...this.#settings, machines };
+    this.#closing = new AbortController();
+    this.failure = undefined;
+    this.#isReload = true;
+    await this.#start();
+  }
+
+  /** Returns whether the member has the present code of these machines, as far as `fingerprintOf` shows. True while no member runs. */
+  hasSameMachines(machines = this.#settings.machines): boolean {
+    return this.note === undefined || this.note.machines === fingerprintOf(machines);
   }
 
   /** Resolves when the member knows a leader of a higher term. Rejects when `signal` aborts. */
@@ -108,12 +145,36 @@ export class Supervisor {
   /** Resolves when the member has stopped and the folder is free. */
   close(): Promise<void> {
     this.failure ??= rejection("RAFT_STOPPED", "the member was closed");
+    this.#isClosed = true;
     this.#closing.abort();
     return this.#ended;
   }
 
+  async #start(): Promise<Note> {
+    const started = new Promise<Note>((resolve) => (this.#onStarted = resolve));
+    const running = this.#run();
+    this.#ended = running.catch((error: unknown) => this.#onFailure(error));
+    const note = await Promise.race([started, running]);
+    if (note === undefined) throw rejection("RAFT_STOPPED", "the member was closed");
+    if (!this.isHere && this.#settings.machines !== undefined) this.#reportIgnored(note);
+    return note;
+  }
+
+  /** Further processes with the same module are normal, as under `node:cluster`. */
+  #reportIgnored({ pid }: Note): void {
+    const ignored = (owner: string): string =>
+      `the machines of this call are ignored as long as ${owner} runs the member of ${this.#folder}`;
+    if (pid === process.pid)
+      this.#logger.warn(
+        `${ignored("an earlier call of embed")}. For a hot reload, set the option reload: true`,
+      );
+    else if (this.#isReload || !this.hasSameMachines())
+      this.#logger.warn(`${ignored("another process")}. Restart that process to use them`);
+    else this.#logger.info(`${ignored("another process")}, with the same module`);
+  }
+
   async #run(): Promise<void> {
-    const { signal, logger } = this.#service;
+    const [{ signal }, logger] = [this.#closing, this.#logger];
     // A storage or a transport of the user can be opened only once.
     const canRestart = this.#folder !== undefined && this.#settings.transport === undefined;
     for (let crashes = 0; !signal.aborted; crashes += 1) {
@@ -124,7 +185,7 @@ export class Supervisor {
         await this.#runMember().finally(unlock);
       } catch (cause) {
         const error = storageFailure(cause, `cannot run the member of ${this.#folder}`);
-        const isFirst = this.#last === undefined;
+        const isFirst = this.#onStarted !== undefined;
         const repeats = isFirst
           ? OCCUPIED.has(error.code) && crashes + 1 < MAX_FIRST_STARTS
           : CURABLE.has(error.code);
@@ -144,20 +205,23 @@ export class Supervisor {
     const folder = this.#folder;
     const { signal } = this.#closing;
     if (folder === undefined) return () => undefined;
-    assertSameKind(folder, this.#settings);
     if (this.#guard === undefined) await createFolder(folder);
     for (let isLocked = false; !signal.aborted; isLocked = true) {
       if (this.#guard !== undefined) await assertSameData(folder, this.#guard);
       const unlock = lockFolder(folder);
       if (unlock !== undefined) return unlock;
       // Right after a process has got the folder, the note can still be that of a killed one.
-      if (isLocked) this.#follow(await readNote(folder));
+      if (isLocked) this.#follow(folder, readNote(folder));
       await pause(systemClock, POLL_MS, signal);
     }
     return () => undefined;
   }
 
-  #follow(note: Note | undefined): void {
+  #follow(folder: string, note: Note | undefined): void {
+    // Until there is a note, the other process may still move an unused cluster aside.
+    if (note !== undefined && this.#last === undefined) assertSameKind(folder, this.#settings);
+    if (note !== undefined && note.pid === undefined)
+      this.#settings = { ...this.#settings, sharesWithOld: true };
     const { id } = this.#settings.member;
     if (note !== undefined && note.id !== id) {
       const text = `${this.#folder} is the folder of ${note.id}, which runs in another process: give ${id} its own, with data or QUORATE_DATA`;
@@ -172,12 +236,15 @@ export class Supervisor {
     this.isHere = true;
     try {
       this.#onNote(undefined);
-      if (folder !== undefined) {
-        await removeNote(folder);
-        assertSameKind(folder, this.#settings);
-        await markFounding(folder, this.#settings);
-      }
-      if (!this.#closing.signal.aborted) await this.#serve(this.#settings, this.#service);
+      if (folder !== undefined) await removeNote(folder);
+      const { signal } = this.#closing;
+      if (signal.aborted) return;
+      await this.#serve(this.#settings, {
+        signal,
+        logger: this.#logger,
+        onNote: (note) => this.#onNote(note),
+        onRenewable: (renew) => (this.#renew = renew),
+      });
     } finally {
       this.isHere = false;
       this.#renew = undefined;
@@ -195,7 +262,11 @@ export class Supervisor {
     if (next === undefined) return;
     this.#last = next;
     if (this.#folder !== undefined) this.#guard ??= guardOf(this.#folder);
-    if (last === undefined) return this.#onStarted(next);
+    if (note !== undefined) {
+      this.#onStarted?.(note);
+      this.#onStarted = undefined;
+    }
+    if (last === undefined) return;
     const { role, term, leader, members } = next;
     const changes = [
       (role !== last.role || term !== last.term) &&
@@ -214,9 +285,9 @@ export class Supervisor {
     const failure = new RaftError(code, text, { cause });
     this.failure ??= failure;
     // The caller of `embed` gets the error of the first start.
-    if (this.#last === undefined) return;
+    if (this.#onStarted !== undefined) return;
     this.#onNote(undefined);
-    if (this.events.listenerCount("error") === 0) this.#service.logger.error(`${code}: ${text}`);
+    if (this.events.listenerCount("error") === 0) this.#logger.error(`${code}: ${text}`);
     else process.nextTick(() => this.events.emit("error", failure));
   }
 }

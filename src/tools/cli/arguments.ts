@@ -4,9 +4,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import { Option } from "commander";
 import type { Command } from "commander";
-import { messageOf, RaftError } from "../../raft/errors.ts";
+import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
+import { readNote } from "../../store/embed/notes.ts";
+import { DEFAULT_FOLDER } from "../../store/embed/options.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
@@ -46,7 +48,7 @@ type Parsed<Flags extends string, Value, Default = undefined> = Option<
 
 /** Declares the options that say how to reach a cluster. They can also be set in the environment. */
 export function connecting(command: Command): Command<[], ConnectionFlags> {
-  const endpoints = `addresses of the members: host:port,host:port,...; by default those of "quorate start", ${DEFAULT_ENDPOINTS.join(",")}`;
+  const endpoints = `addresses of the members: host:port,host:port,...; by default those of the service that runs with the folder ${DEFAULT_FOLDER} or QUORATE_DATA, or else those of "quorate start", ${DEFAULT_ENDPOINTS.join(",")}`;
   const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
   return command
     .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
@@ -151,10 +153,27 @@ export function itemsOf(text: string): readonly string[] {
 export function clientSettings(flags: ClientFlags): ClientSettings {
   const { endpoints, timeout = DEFAULT_TIMEOUT_MS } = flags;
   return {
-    endpoints: endpoints === undefined ? DEFAULT_ENDPOINTS : itemsOf(endpoints),
+    endpoints:
+      endpoints === undefined ? (embeddedEndpoints() ?? DEFAULT_ENDPOINTS) : itemsOf(endpoints),
     timeoutMs: timeout,
     credentials: credentialsFrom(flags),
   };
+}
+
+/** Returns the addresses of the cluster whose member `embed` runs in the default folder, if it does. */
+function embeddedEndpoints(): readonly string[] | undefined {
+  const note = readNote(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
+  if (note === undefined) return undefined;
+  try {
+    // The signal 0 only checks that the process exists.
+    if (note.pid !== undefined) process.kill(note.pid, 0);
+  } catch (error) {
+    if (codeOf(error) === "ESRCH") return undefined;
+  }
+  return [
+    note.address,
+    ...note.members.filter(({ id }) => id !== note.id).map(({ address }) => address),
+  ];
 }
 
 /** Reads the files of the credentials. Without any, the transport and the link use the environment. */

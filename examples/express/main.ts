@@ -1,0 +1,15 @@
+import express from "express";
+import { embed } from "quorate";
+import { mail, seats } from "./shop.js";
+
+const db = await embed({ machines: new URL("./shop.js", import.meta.url) });
+void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));
+void db.cron("report", "0 7 * * *", () => console.log("daily report"));
+
+const app = express();
+app.post("/seats/:seat/:user", async ({ params }, response) => {
+  response.send(await db.use(seats).reserve(params.seat, params.user));
+});
+
+const server = app.listen(process.env.PORT ?? 3000);
+for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => server.close(() => db.close()));

@@ -1,0 +1,13 @@
+import { join } from "node:path";
+import { embed } from "quorate";
+import { mail } from "./shop";
+
+export const db = await embed({ machines: join(process.cwd(), "lib/shop.ts"), reload: true });
+
+if (process.env.NEXT_PHASE !== "phase-production-build") {
+  void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));
+  void db.cron("report", "0 7 * * *", () => console.log("daily report"));
+}
+
+if (process.env.NEXT_MANUAL_SIG_HANDLE)
+  for (const name of ["SIGTERM", "SIGINT"]) process.on(name, () => db.close().then(() => process.exit()));

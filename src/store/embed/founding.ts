@@ -1,0 +1,131 @@
+/** Prepares a locked data folder for the start of an embedded member. */
+
+import { readdir, rename, rm, rmdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { membersOf } from "../../raft/core/membership.ts";
+import type { Entry } from "../../raft/core/types.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
+import { LogInspection } from "../../raft/storage/log/inspection.ts";
+import { createFolder, LOCK_FILE, PRIVATE_FILE, syncFolder } from "../../raft/util/folders.ts";
+import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../protocol/commands.ts";
+import type { CommandType } from "../protocol/commands.ts";
+import { GUARD, hasData, STATE } from "./data-folder.ts";
+import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
+import type { Settings } from "./options.ts";
+
+const DATA = [STATE, "log", GUARD];
+const GITIGNORE = ".gitignore";
+const UNUSED = "unused-";
+
+/** The commands that a service sends although it is not used. All others count as data, also those of later versions. */
+const IDLE: ReadonlySet<CommandType> = new Set([
+  "format",
+  "tick",
+  "get",
+  "grant-lease",
+  "renew-lease",
+  "end-lease",
+  "revoke-lease",
+  "set-schedule",
+  "delete-schedule",
+  "configure-queue",
+  "configure-capacity",
+  "pause-queue",
+  "subscribe",
+  "work",
+  "attendance",
+  "leave",
+] as const);
+
+/** Number of entries that are read at a time, and maximum length of a log that is read. A longer one counts as used. */
+const ENTRIES_PER_READ = 1000;
+const MAX_ENTRIES = 20_000;
+
+/** Records whether a new folder is founded alone. Rejects with `RAFT_WRONG_MEMBERS` like `assertSameKind`. */
+export async function prepareFolder(
+  folder: string,
+  settings: Settings,
+  logger: Logger,
+): Promise<void> {
+  if (folder.includes("/.next/"))
+    logger.warn(
+      `the next build of Next.js deletes ${folder}: set QUORATE_DATA to an absolute path outside of .next`,
+    );
+  const hasPeers = settings.others.length > 0;
+  // The folder may be one with other files of the user, or may have those of `quorate restore` and `quorate recover`.
+  const isPlain = (await readdir(folder)).every(isOwnName);
+  if (isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder))) {
+    const aside = join(folder, `${UNUSED}${Math.floor(systemClock.wallTime())}`);
+    await move(
+      folder,
+      aside,
+      (await readdir(folder)).filter((name) => DATA.includes(name)),
+    );
+    logger.warn(
+      `${folder} was founded as a cluster of one, perhaps by a build, and never had a key, a job or a lock. Its data was moved to ${aside}, which you can delete`,
+    );
+  }
+  assertSameKind(folder, settings);
+  // Git reads this file, and so do tools that scan a project, such as Tailwind. A member runs without it.
+  if (isPlain)
+    await writeFile(join(folder, GITIGNORE), "*\n", { flag: "wx", mode: PRIVATE_FILE }).catch(
+      () => undefined,
+    );
+  if (hasData(folder)) return;
+  if (hasPeers) await rm(join(folder, ALONE), { force: true });
+  else await writeFile(join(folder, ALONE), "", { mode: PRIVATE_FILE });
+  await syncFolder(folder);
+}
+
+function isOwnName(name: string): boolean {
+  const own = [...DATA, ALONE, LOCK_FILE, GITIGNORE];
+  return own.includes(name) || name.startsWith(NOTE) || name.startsWith(UNUSED);
+}
+
+/** Whether the log is intact, has all entries since the founding, and none of them has added a member, a key, a job or a lock. */
+async function isUnused(path: string): Promise<boolean> {
+  const folder = readOnlyFolder(path);
+  try {
+    await folder.open();
+    const log = new LogInspection(folder);
+    await log.read();
+    const { snapshot, lastIndex } = log.state;
+    if (snapshot.meta.lastIncluded.index > 0 || lastIndex > MAX_ENTRIES) return false;
+    if ((await log.verify()) !== undefined || log.damage.length > 0) return false;
+    for (let from = 1; from <= lastIndex; from += ENTRIES_PER_READ)
+      if (!(await log.entries(from, ENTRIES_PER_READ)).every(isIdle)) return false;
+    return log.header.stateMachine === STORE_NAME;
+  } catch {
+    return false;
+  } finally {
+    await folder.close();
+  }
+}
+
+function isIdle(entry: Entry): boolean {
+  if (entry.kind === "no-op") return true;
+  if (entry.kind === "configuration") return membersOf(entry.configuration).length === 1;
+  const session = decodeSessionCommand(entry.payload);
+  if (session?.type === "open" || session?.type === "close") return true;
+  const command = session && decodeCommand(session.payload, FORMAT_VERSION);
+  if (command?.type === "effects") return command.operations.length === 0;
+  if (command?.type === "clock")
+    return (command.steps ?? []).every(({ occurrence }) => occurrence === undefined);
+  return command !== undefined && IDLE.has(command.type);
+}
+
+/** Moves file by file, because a container cannot rename a folder of its image. The data folder itself may be a mount point. */
+async function move(from: string, to: string, names: readonly string[]): Promise<void> {
+  await createFolder(to);
+  for (const entry of await readdir(from, { withFileTypes: true })) {
+    if (!names.includes(entry.name)) continue;
+    const [source, target] = [join(from, entry.name), join(to, entry.name)];
+    if (entry.isDirectory())
+      await move(source, target, await readdir(source)).then(() => rmdir(source));
+    else await rename(source, target);
+  }
+  await Promise.all([to, from].map(syncFolder));
+}

@@ -1,0 +1,79 @@
+/**
+ * Keeps the preloads of the process (`--require`, `--import`, `--loader`) out of the member's thread. Node runs them again in each thread,
+ * where they would open their ports and start their agents twice.
+ */
+
+import { Worker } from "node:worker_threads";
+import type { WorkerOptions } from "node:worker_threads";
+import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import type { Settings } from "./options.ts";
+import type { Service } from "./serve.ts";
+
+export type NewThread = (code: string, options: WorkerOptions) => Worker;
+
+type Serve = (service: Service, newThread: NewThread) => Promise<void>;
+
+const PRELOAD = /^(?:-r|--require|--import|--(?:experimental[-_])?loader)(=|$)/;
+
+/** The machines that have only been loaded with the preloads. */
+const needPreloads = new Set<Settings["machines"]>();
+
+const withAllFlags: NewThread = (code, options) => new Worker(code, options);
+
+/** Calls `serve` without the preloads. Calls it again with them if the thread cannot load its code, because one of them may be a loader. */
+export async function avoidingPreloads(
+  settings: Settings,
+  service: Service,
+  serve: Serve,
+): Promise<void> {
+  const { preloads, others } = flagsOfProcess();
+  if (preloads.length === 0 || needPreloads.has(settings.machines))
+    return serve(service, withAllFlags);
+  let first: unknown;
+  let hasStarted = false;
+  const onNote: Service["onNote"] = (note) => {
+    hasStarted = true;
+    if (first !== undefined) needPreloads.add(settings.machines);
+    service.onNote(note);
+  };
+  try {
+    return await serve({ ...service, onNote }, (code, options) => withFlags(others, code, options));
+  } catch (error) {
+    const mayNeedLoader =
+      isRaftError(error, "RAFT_INVALID_OPTION") || isRaftError(error, "RAFT_INTERNAL");
+    if (hasStarted || service.signal.aborted || !mayNeedLoader) throw error;
+    first = error;
+  }
+  await serve({ ...service, onNote }, withAllFlags).catch((cause: unknown) => {
+    const isCrash = isRaftError(cause, "RAFT_INTERNAL");
+    if (hasStarted || !isCrash || messageOf(cause) === messageOf(first)) throw cause;
+    const text = `${messageOf(first)}. A second attempt with the preloads of the process (${preloads.join(" ")}) has failed, too: ${messageOf(cause)}. A preload can check isMainThread of node:worker_threads`;
+    throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
+  });
+}
+
+/** Returns the options of Node from `NODE_OPTIONS` and from the command line. */
+export function flagsOfProcess(): { preloads: string[]; others: string[] } {
+  const words = process.env["NODE_OPTIONS"]?.match(/(?:"(?:\\.|[^"\\])*"|[^\s"])+/g) ?? [];
+  const flags = [...words.map((word) => word.replaceAll(/\\(.)|"/g, "$1")), ...process.execArgv];
+  const isPreload = (flag: string, at: number): boolean =>
+    PRELOAD.test(flag) || PRELOAD.exec(flags[at - 1] ?? "")?.[1] === "";
+  return {
+    preloads: flags.filter(isPreload),
+    others: flags.filter((flag, at) => !isPreload(flag, at)),
+  };
+}
+
+function withFlags(flags: string[], code: string, options: WorkerOptions): Worker {
+  const { NODE_OPTIONS: _, ...env } = process.env;
+  try {
+    return new Worker(code, { ...options, env, execArgv: flags });
+  } catch (error) {
+    if (codeOf(error) !== "ERR_WORKER_INVALID_EXEC_ARGV") throw error;
+    // Node refuses the flags that apply to the whole process, such as `--max-old-space-size`. Only its message says which ones these are.
+    const refused = messageOf(error).split(/[:,] /);
+    const allowed = flags.filter((flag) => !refused.includes(flag));
+    if (allowed.length === flags.length) throw error;
+    return withFlags(allowed, code, options);
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * The option `reload` of `embed`. A development server runs the module with this call again after each change, and Next.js also runs several
+ * copies of it at the same time. So all calls get the same client, and only the code of the application is replaced.
+ */
+
+import { isDeepStrictEqual } from "node:util";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { KvClient } from "../client/client.ts";
+import type { Machine } from "../protocol/machines.ts";
+import type { EmbedOptions, Settings } from "./options.ts";
+import type { Supervisor } from "./supervisor.ts";
+
+/** The result of the first call. */
+export interface Started<Client extends KvClient> {
+  readonly db: Client;
+  readonly supervisor: Supervisor;
+  readonly logger: Logger;
+}
+
+type Stoppable = { readonly signal?: AbortSignal | undefined };
+type Calls = Record<string, (...all: unknown[]) => unknown>;
+
+/** Has the clients by data folder. A development server can also load this package again. */
+const CLIENTS = Symbol.for("quorate.reload");
+
+/** Calls `start` unless the folder has an open client in this process. Otherwise replaces the code of that client. Calls take turns. */
+export function reloading<Client extends KvClient>(
+  options: EmbedOptions,
+  settings: Settings,
+  start: () => Promise<Started<Client>>,
+): Promise<Client> {
+  const shared = globalThis as { [CLIENTS]?: Map<unknown, Promise<Reloader<Client> | undefined>> };
+  const clients = (shared[CLIENTS] ??= new Map());
+  let reloader: Reloader<Client> | undefined;
+  const takeTurn = async (): Promise<Client> => {
+    reloader = await clients.get(settings.data);
+    if (reloader !== undefined && reloader.closed === undefined)
+      return reloader.reload(options, settings);
+    await reloader?.closed;
+    reloader = new Reloader(await start(), options, settings);
+    return reloader.db;
+  };
+  const result = takeTurn();
+  clients.set(
+    settings.data,
+    Promise.allSettled([result]).then(() => reloader),
+  );
+  return result;
+}
+
+class Reloader<Client extends KvClient> {
+  readonly db: Client;
+  closed: Promise<void> | undefined;
+  readonly #supervisor: Supervisor;
+  readonly #logger: Logger;
+  readonly #options: EmbedOptions;
+  #machines: Settings["machines"];
+  /** Stops the last worker, cron job or candidate with each name. */
+  readonly #running = new Map<string, AbortController>();
+  /** All machines that `use` has got, and the names of those since the last start of the member. */
+  readonly #seen = new WeakSet<Machine>();
+  readonly #names = new Set<string>();
+  /** The last restart, until it has succeeded. */
+  #restarting: Promise<void> | undefined;
+
+  constructor(
+    { db, supervisor, logger }: Started<Client>,
+    options: EmbedOptions,
+    { machines }: Settings,
+  ) {
+    this.db = db;
+    this.#supervisor = supervisor;
+    this.#logger = logger;
+    this.#options = options;
+    this.#machines = machines;
+    this.#intercept(db);
+  }
+
+  async reload(options: EmbedOptions, { machines }: Settings): Promise<Client> {
+    if (!isDeepStrictEqual(fixedPartOf(options), fixedPartOf(this.#options)))
+      this.#logger.warn(
+        "a reload replaces only the machines: restart the process to change other options of embed",
+      );
+    if (isProduction()) {
+      if (!this.#supervisor.hasSameMachines(machines))
+        this.#logger.warn(
+          "the machines of this call are ignored, because NODE_ENV is production and an earlier call has others",
+        );
+      return this.db;
+    }
+    if (this.#running.size > 0)
+      this.#logger.info(`a reload stops ${[...this.#running.keys()].join(", ")}`);
+    for (const running of this.#running.values()) running.abort();
+    this.#running.clear();
+    const hadMachines = this.#machines !== undefined;
+    this.#machines = machines;
+    if (hadMachines || machines !== undefined) await this.#restart();
+    return this.db;
+  }
+
+  /** The module that calls these methods can run again without the one that calls `embed`. */
+  #intercept(db: KvClient): void {
+    const [queue, cron, election] = [db.queue.bind(db), db.cron.bind(db), db.election.bind(db)];
+    const [use, close] = [db.use.bind(db), db.close.bind(db)];
+    db.queue = (name: string) => {
+      const result = queue(name);
+      const work = result.work.bind(result);
+      result.work = (handler, options) =>
+        work(handler, this.#replacing(`the worker of ${result.name}`, options));
+      return result;
+    };
+    db.cron = (name, times, handler, options) =>
+      cron(name, times, handler, this.#replacing(`the cron job ${name}`, options));
+    db.election = (name, settings) => {
+      const result = election(name, settings);
+      const run = result.run.bind(result);
+      result.run = (call, options) =>
+        run(call, this.#replacing(`the candidate for ${name}`, options));
+      return result;
+    };
+    db.use = (machine, options) => {
+      const calls = use(machine, options);
+      this.#onMachine(machine);
+      const waiting = Object.entries(calls as Calls).map(([name, call]) => [
+        name,
+        (...all: unknown[]) => this.#restarting?.then(() => call(...all)) ?? call(...all),
+      ]);
+      return Object.fromEntries(waiting) as typeof calls;
+    };
+    db.close = () => (this.closed ??= close());
+  }
+
+  /** Stops the former work with this name. Returns the options for the new work. */
+  #replacing<Options extends Stoppable>(name: string, options: Options | undefined): Options {
+    const own = new AbortController();
+    this.#running.get(name)?.abort();
+    this.#running.set(name, own);
+    const signal = AbortSignal.any([own.signal, options?.signal ?? own.signal]);
+    return { ...options, signal } as Options;
+  }
+
+  /** A second machine with the same name shows that its module has run again. */
+  #onMachine(machine: Machine): void {
+    if (this.#seen.has(machine) || typeof this.#machines !== "string" || isProduction()) return;
+    this.#seen.add(machine);
+    // The calls of the machine reject with the error.
+    if (this.#names.has(machine.name) || !this.#supervisor.hasSameMachines())
+      this.#restart().catch(() => undefined);
+    this.#names.add(machine.name);
+  }
+
+  #restart(): Promise<void> {
+    this.#names.clear();
+    const restart = (): Promise<void> => this.#supervisor.restart(this.#machines);
+    const restarting = (this.#restarting?.then(restart, restart) ?? restart()).then(() => {
+      if (this.#restarting === restarting) this.#restarting = undefined;
+    });
+    this.#restarting = restarting;
+    return restarting;
+  }
+}
+
+/** In production, a further call comes from another copy of the same module, which is no reason to stop anything. */
+function isProduction(): boolean {
+  return process.env["NODE_ENV"] === "production";
+}
+
+function fixedPartOf(options: EmbedOptions): EmbedOptions {
+  return { ...options, machines: undefined, logger: undefined };
+}
