@@ -1,5 +1,6 @@
 /** Reads through the member in the client's process, in simulated time. */
 
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { randomCommand } from "../../sim/kv/random-command.ts";
 import { Rng } from "../../sim/util/random.ts";
@@ -36,7 +37,12 @@ const shop = defineMachine("shop", {
       }
     },
     all: ({ stock }) => stock.range(),
-    later: async ({ stock }) => (await Promise.resolve(), stock.get("a")?.count),
+    later: ({ stock }) => Promise.resolve().then(() => stock.get("a")?.count),
+    async sum({ stock }) {
+      const countOf = async (key: string) => stock.get(key)?.count ?? (await Promise.resolve(0));
+      const [a, b] = [countOf("a"), countOf("b")];
+      return (await a) + (await b);
+    },
     many: ({ stock }, count: number) =>
       Array.from({ length: count }, (_, n) => stock.has(`${n}`)).length,
     fail(_, text: string) {
@@ -295,6 +301,21 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
     });
     await clock.settle(writer.use(shop).move("b", 4));
     expect(await clock.settle(db.use(shop).both())).toEqual([6, 4]);
+  });
+
+  test("an async query is not interrupted there, which could leave a rejection unhandled", async () => {
+    const { db, writer, clock, warmUp } = await setUp();
+    await clock.settle(writer.use(shop).move("b", 3));
+    await warmUp(() => db.get("k"));
+    const unhandled: unknown[] = [];
+    const note = (error: unknown): void => void unhandled.push(error);
+    process.on("unhandledRejection", note);
+    onTestFinished(() => void process.off("unhandledRejection", note));
+
+    expect(await clock.settle(db.use(shop).sum())).toBe(10);
+
+    await nextTurn();
+    expect(unhandled).toEqual([]);
   });
 
   test("it has the same results and errors as on a member", async () => {

@@ -6,6 +6,7 @@
  * 3. If that fails or takes long, the read goes the way of any other client. So only that way has errors.
  */
 
+import { types } from "node:util";
 import { readRules } from "../../raft/client/calls.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
@@ -47,7 +48,7 @@ export class OwnReads implements Shortcuts {
   readonly #store: StoreCalls;
   readonly #clock: Clock;
   readonly #loop: ReturnType<typeof loopOf>;
-  /** The queries that have returned a promise. */
+  /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
 
@@ -168,9 +169,10 @@ export class OwnReads implements Shortcuts {
     const { consistency = this.#calls.settings.consistency } = options;
     const member = consistency === "lease" ? this.#memberFor(options) : undefined;
     const query = machine.queries[call.name];
-    if (query === undefined || this.#asynchronous.has(query) || !areShort(call.arguments))
-      return undefined;
-    if (member?.hasLease(now) !== true) return undefined;
+    if (member === undefined || query === undefined || !areShort(call.arguments)) return undefined;
+    // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
+    if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
+    if (!member.hasLease(now)) return undefined;
     let readsLeft = MAX_READS;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
