@@ -26,6 +26,7 @@ const shop = defineMachine("shop", {
       stock.set("a", { count: 10 - count });
       stock.set(to, { count });
     },
+    lend: ({ stock }, to: string) => stock.set(to, { count: 1 }, { ttlMs: 60_000 }),
   },
   queries: {
     both: ({ stock }) => [stock.get("a")?.count ?? 0, stock.get("b")?.count ?? 0],
@@ -301,6 +302,18 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
     });
     await clock.settle(writer.use(shop).move("b", 4));
     expect(await clock.settle(db.use(shop).both())).toEqual([6, 4]);
+  });
+
+  test("it needs no message again when its key has lost its lifetime", async () => {
+    const { db, writer, clock, warmUp } = await setUp();
+    await clock.settle(writer.use(shop).lend("b"));
+    await warmUp(() => db.use(shop).both());
+
+    await clock.settle(writer.use(shop).move("b", 3));
+    await warmUp(() => db.use(shop).both());
+
+    // The simulated clock stands still, so no message can arrive.
+    expect(await Promise.race([db.use(shop).both(), nextTurn()])).toEqual([7, 3]);
   });
 
   test("an async query is not interrupted there, which could leave a rejection unhandled", async () => {

@@ -154,10 +154,12 @@ export class OwnReads implements Shortcuts {
     { signal }: ReadOptions,
   ): Promise<Found | undefined> {
     const { board } = member;
+    const [slot, kept] = [board.slotOf(key), member.kept(key)];
+    const stillExpires = kept?.expires === true && board.isUnchanged(slot, kept.index);
     const isLikely =
       member.hasLease(this.#clock.now()) &&
-      member.kept(key)?.expires !== true &&
-      board.isUnchanged(board.slotOf(key), board.committed);
+      !stillExpires &&
+      board.isUnchanged(slot, board.committed);
     const found = isLikely ? await member.ask(key, "local", deadline, signal) : undefined;
     if (found === undefined) return undefined;
     member.keep(key, found);
