@@ -42,7 +42,7 @@ export interface TwoPhaseTransaction<
   readonly signal: AbortSignal;
   /**
    * Runs `work` in a source and prepares its change. Resolves with the result of `work`. Call it at most once per source, and await it. If it
-   * rejects, nothing is committed, even if the function catches the error.
+   * rejects, so does `run`, even if the function catches the error. Only the error of `run` tells the outcome.
    */
   prepare<Name extends keyof Sources & string, Result>(
     source: Name,
@@ -125,7 +125,7 @@ export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
    * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered the
    * decision, and recovery commits all changes or none. The call rejects like a transaction of the store, and with `RAFT_NOT_PREPARED` if the
    * function throws an error or a source fails to prepare. That error is the `cause`. This code has the outcome `"unknown"` only if a source
-   * may have committed its change by itself.
+   * may have committed its change by itself: it says so, or it has begun its work and does not answer within 2 seconds after `tx.signal`.
    */
   async run<Value>(
     run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,
@@ -164,6 +164,8 @@ class Coordinator {
   readonly #preparing = new Set<string>();
   /** The calls of `prepare` in the sources. Each resolves when the source has answered, which can be after the transaction was given up. */
   readonly #answers: Promise<unknown>[] = [];
+  /** The names of the sources that have called their `work`, and have not answered yet. */
+  readonly #working = new Set<string>();
   /** The first failure of a `prepare`. */
   #failure: RaftError | undefined;
   /** Replaces any other error if a source may have committed by itself. */
@@ -191,7 +193,7 @@ class Coordinator {
       value = await this.#prepareAll(begun.id, run);
       decided = await this.#decide(begun);
     } catch (error) {
-      if (isRaftError(error) && error.outcome === "rejected") await this.#abort(begun);
+      if (isRaftError(error) && error.outcome === "rejected") await this.#abort(begun, error);
       throw this.#doubt ?? error;
     }
     return { id: begun.id, value, pending: await this.#commit(decided) };
@@ -272,9 +274,18 @@ class Coordinator {
       throwIfInvalid(anyFunction("the second argument of tx.prepare", work));
       const source = this.#use(name);
       let result: Awaited<Result> | undefined;
-      const keepResult = async (connection: unknown) => (result = await work(connection));
+      const keepResult = async (connection: unknown) => {
+        // The caller may already have been told that nothing is committed.
+        scope.signal.throwIfAborted();
+        this.#working.add(name);
+        return (result = await work(connection));
+      };
       const answer = (async () => source.prepare(id, keepResult, scope.signal, this.#restMs(1)))();
-      this.#answers.push(answer.catch((cause: unknown) => this.#noteDoubt(name, cause)));
+      const noted = answer.catch((cause: unknown) => {
+        if (isRaftError(cause, "RAFT_NOT_PREPARED") && cause.outcome === "unknown")
+          this.#noteDoubt(name, cause.message, cause);
+      });
+      this.#answers.push(noted.then(() => this.#working.delete(name)));
       await scope.race(answer);
       this.#preparing.delete(name);
       return result as Awaited<Result>;
@@ -286,10 +297,9 @@ class Coordinator {
     }
   }
 
-  #noteDoubt(name: string, cause: unknown): void {
-    if (!isRaftError(cause, "RAFT_NOT_PREPARED") || cause.outcome !== "unknown") return;
-    const text = `the source ${format(name)} was not prepared: ${cause.message}. Its change may be committed, but those of other sources are not`;
-    this.#doubt ??= new RaftError(cause.code, text, { outcome: "unknown", cause });
+  #noteDoubt(name: string, why: string, cause: RaftError): void {
+    const text = `the source ${format(name)} was not prepared: ${why}. Its change may be committed, but those of other sources are not`;
+    this.#doubt ??= new RaftError("RAFT_NOT_PREPARED", text, { outcome: "unknown", cause });
   }
 
   #use(name: string): TwoPhaseSource {
@@ -327,7 +337,7 @@ class Coordinator {
   }
 
   /** Nothing can decide the transaction any more, so the sources need not wait for the cluster. */
-  async #abort(begun: Begun): Promise<void> {
+  async #abort(begun: Begun, cause: RaftError): Promise<void> {
     const discarding = this.#shared.records
       .discard(begun, { timeoutMs: MIN_STEP_MS })
       .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
@@ -336,6 +346,8 @@ class Coordinator {
     const answered = Promise.race([Promise.all(this.#answers), patience.ended()]);
     await Promise.all([discarding, answered, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
     patience.dispose();
+    for (const name of this.#working)
+      this.#noteDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
   }
 
   /** Returns the sources that have not confirmed the commit. */

@@ -11,8 +11,8 @@ export interface TwoPhaseSource<Connection = unknown> {
    * Runs `work` and prepares its change. If this resolves, the change survives a crash of the source, and `commit` cannot be refused. Rejects if
    * `work` does. `timeoutMs` is the time that is left, as a positive integer.
    *
-   * It must keep `work` from committing. If `work` may have committed anyway, it rejects with `RAFT_NOT_PREPARED` and the outcome `"unknown"`,
-   * at the latest 2 seconds after `signal` has aborted.
+   * It must keep `work` from committing. If `work` may have committed anyway, it rejects with `RAFT_NOT_PREPARED` and the outcome `"unknown"`.
+   * If it has called `work`, it must answer within 2 seconds after `signal` has aborted. Otherwise, the outcome is `"unknown"`, too.
    */
   prepare(
     id: string,

@@ -65,8 +65,7 @@ test("two-phase rules 6 and 11: recovery aborts a prepare that arrives after its
   const shop = await Shop.start();
   const { orders } = shop.process();
   const gate = new Gate();
-  shop.b.before.prepare = gate.wait;
-  await shop.failure(orders.run(order, { timeoutMs: 500 }));
+  await shop.failure(orders.run((tx) => tx.prepare("b", gate.wait), { timeoutMs: 500 }));
   gate.open();
   await shop.clock.until(() => shop.b.changes.size === 1);
   const [id] = shop.b.changes.keys();

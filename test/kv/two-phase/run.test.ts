@@ -1,6 +1,7 @@
 /** Tests of the coordinator of two-phase commit. */
 
-import { expect, expectTypeOf, test } from "vitest";
+import { once } from "node:events";
+import { expect, expectTypeOf, test, vi } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
@@ -112,7 +113,7 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
   ],
   [
     "the function does not await a prepare",
-    (tx) => void tx.prepare("b", hang),
+    (tx) => void tx.prepare("b", () => once(tx.signal, "abort").then(refuse)),
     "RAFT_NOT_PREPARED",
     'the source "b" is not prepared yet: await tx.prepare',
   ],
@@ -192,6 +193,28 @@ test.each<[string, (tx: Tx) => unknown]>([
   );
 
   expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
+});
+
+test("two-phase rule 13: the outcome is unknown if a source stays silent after it has begun its work", async () => {
+  const shop = await Shop.start();
+
+  const error = await shop.failure(shop.process().orders.run((tx) => tx.prepare("b", hang)));
+
+  const cause = { code: "RAFT_TIMEOUT" };
+  expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
+  expect(await shop.state()).toEqual(NOWHERE);
+});
+
+test("two-phase rule 13: a source cannot begin its work after the transaction was rejected", async () => {
+  const shop = await Shop.start();
+  const work = vi.fn<typeof write>(write);
+  shop.b.before.prepare = () => new Promise<void>((done) => shop.clock.setTimer(20_000, done));
+
+  const error = await shop.failure(shop.process().orders.run((tx) => tx.prepare("b", work)));
+  await shop.clock.advance(20_000);
+
+  expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
+  expect(work).not.toHaveBeenCalled();
 });
 
 test("two-phase rule 5: the signal of the caller ends a prepare and the transaction", async () => {
