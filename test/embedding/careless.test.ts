@@ -82,9 +82,9 @@ const careless = defineMachine("careless", {
   },
 });
 
-async function start(): Promise<MachineClient<typeof careless>> {
+async function start(commandTimeoutMs = 150): Promise<MachineClient<typeof careless>> {
   blocks = [];
-  world = await World.start({}, () => ({ machines: [careless], commandTimeoutMs: 150 }));
+  world = await World.start({}, () => ({ machines: [careless], commandTimeoutMs }));
   onTestFinished(async () => void (await world.stop()));
   const client = world.client((await world.cluster.leader()).id);
   await done(client.put("careless/counts/other", 1));
@@ -154,6 +154,58 @@ test.each([50, 2000])(
     expect(world.cluster.clock.now() - startedAt).toBeLessThan(8 * ms);
   },
 );
+
+/** Returns the time in milliseconds that the calls take together. */
+async function timeOf(count: number, call: () => Promise<unknown>): Promise<number> {
+  const startedAt = world.cluster.clock.now();
+  await done(Promise.all(Array.from({ length: count }, () => call())));
+  return world.cluster.clock.now() - startedAt;
+}
+
+/** Repeats calls until the test ends. */
+function repeat(callers: number, call: () => Promise<unknown>): void {
+  const loop = (): void => void call().then(loop, () => undefined);
+  for (let left = callers; left > 0; left -= 1) loop();
+}
+
+test("calls that wait for seconds do not hold up a further call of their query (embedding rule 19)", async () => {
+  const { waiting } = await start();
+  repeat(50, () => waiting(4000));
+
+  expect(await timeOf(1, () => waiting(1))).toBeLessThan(1500);
+});
+
+test.each(["slowAfterPromise", "slowAfterTimer", "slowAfterRange"] as const)(
+  "an async query that only runs next to %s is not starved (embedding rule 19)",
+  async (slow) => {
+    const machine = await start();
+    repeat(5, () => machine[slow]());
+
+    expect(await timeOf(50, () => machine.waiting(10))).toBeLessThan(1000);
+  },
+);
+
+test("a query that blocks the member is not starved by other async queries (embedding rule 19)", async () => {
+  const { waiting, slowAfterTimer } = await start();
+  repeat(5, () => waiting(10));
+
+  expect(await timeOf(5, () => slowAfterTimer())).toBeLessThan(2000);
+});
+
+test("calls that wait for seconds run together again after a stall of another cause (embedding rule 19)", async () => {
+  const { waiting } = await start();
+  await done(Promise.all([waiting(4000), wait(1000).then(block)]));
+
+  repeat(50, () => waiting(4000));
+
+  expect(await timeOf(1, () => waiting(1))).toBeLessThan(1500);
+});
+
+test("queries go on after a stall even if the time limit is too short for a rest (embedding rule 19)", async () => {
+  const { slowAfterPromise } = await start(10);
+
+  expect(await timeOf(3, () => slowAfterPromise())).toBeLessThan(1000);
+});
 
 test("a fast query does not wait for a slow command after each range (embedding rule 19)", async () => {
   const { slowCommand, manyRanges } = await start();

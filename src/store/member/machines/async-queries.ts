@@ -2,8 +2,8 @@
  * Decides how many `async` queries may run at the same time. After an `await`, their code continues whenever its promise resolves, and nothing
  * can make it wait for a turn. So a query must first show that it does not block the member, like a connection in the slow start of TCP.
  *
- * Each query of a machine begins with one place, and gets another one with each call that ends without a stall of the event loop. All queries
- * that were running during a stall share a single place, until one of their calls ends without one.
+ * Each query of a machine begins with one place, and gets another one with each call that ends or waits without a stall of the event loop. All
+ * queries that were running during a stall share a single place, until one of their calls ends without a recent one.
  */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
@@ -19,6 +19,8 @@ const SHARED = "";
 interface Call {
   placeEndsAt: number;
   hasSeenStall: boolean;
+  /** Whether the call has given up its place. */
+  isQuiet?: boolean;
 }
 
 export class AsyncQueries {
@@ -30,6 +32,8 @@ export class AsyncQueries {
   readonly #places = new Map<string, number>();
   /** The labels of the calls that have found no place. */
   readonly #crowded = new Set<string>();
+  /** The time at which each label has last got the shared place. */
+  readonly #sharedAt = new Map<string, number>();
   #timer: Timer | undefined;
   /** The value of `#timeOutsideTurns` at the last look. */
   #seenAt = 0;
@@ -45,29 +49,57 @@ export class AsyncQueries {
   /** Returns the waiting calls that have a place. */
   admit<Each extends Task>(waiting: readonly Each[]): readonly Each[] {
     this.#look();
+    const now = this.#clock.now();
     const taken = new Map<string, number>();
     const take = ({ label }: Task): boolean => {
-      const places = this.#places.get(label) ?? 1;
+      const places = this.#placesOf(label);
+      if (places === Infinity) return true;
       const key = places === 0 ? SHARED : label;
       const count = (taken.get(key) ?? 0) + 1;
       taken.set(key, count);
-      return count <= Math.max(1, places);
+      return count <= places;
     };
-    const now = this.#clock.now();
-    for (const [task, { placeEndsAt }] of this.#running) if (now < placeEndsAt) take(task);
-    // This turn may have been due before the stall. The rest after a stall is longer than this.
-    if (now < this.#stalledAt + TURN_MS) taken.set(SHARED, 1);
+    for (const [task, call] of this.#running)
+      if (now < call.placeEndsAt) take(task);
+      else if (!call.isQuiet) {
+        call.isQuiet = true;
+        if (this.#placesOf(task.label) > 0) this.#addPlace(task.label);
+      }
+    const admitted = new Set(
+      waiting.filter((task) => this.#placesOf(task.label) > 0 && take(task)),
+    );
+    // Other queries go first for a while, because the next stall would take their places. And this turn may have been due before the stall.
+    const freeAt = this.#stalledAt + (taken.size > 0 ? PLACE_MS : TURN_MS);
+    const next = now < freeAt || taken.has(SHARED) ? undefined : this.#nextToShare(waiting);
+    if (next !== undefined) admitted.add(next);
     this.#crowded.clear();
-    return waiting.filter((task) => {
-      const hasPlace = take(task);
-      if (!hasPlace) this.#crowded.add(task.label);
-      return hasPlace;
-    });
+    for (const task of waiting) if (!admitted.has(task)) this.#crowded.add(task.label);
+    return waiting.filter((task) => admitted.has(task));
+  }
+
+  /** The queries take turns in the shared place, so that an innocent one soon leaves it. */
+  #nextToShare<Each extends Task>(waiting: readonly Each[]): Each | undefined {
+    const lastOf = ({ label }: Task): number => this.#sharedAt.get(label) ?? -Infinity;
+    let next: Each | undefined;
+    for (const task of waiting)
+      if (this.#placesOf(task.label) === 0 && (next === undefined || lastOf(task) < lastOf(next)))
+        next = task;
+    return next;
+  }
+
+  #placesOf(label: string): number {
+    return this.#places.get(label) ?? 1;
+  }
+
+  #addPlace(label: string): void {
+    const places = this.#placesOf(label);
+    if (places === 0 || this.#crowded.has(label)) this.#places.set(label, places + 1);
   }
 
   /** Must be called right after the turn in which a call has returned a promise. */
   onStart(task: Task): void {
     if ((this.#places.get(task.label) ?? Infinity) === Infinity) this.#places.set(task.label, 1);
+    if (this.#placesOf(task.label) === 0) this.#sharedAt.set(task.label, this.#clock.now());
     if (this.#running.size === 0) this.#watch();
     this.#running.set(task, { placeEndsAt: this.#clock.now() + PLACE_MS, hasSeenStall: false });
   }
@@ -79,14 +111,12 @@ export class AsyncQueries {
 
   /** Must be called when a call has ended. */
   onEnd(task: Task): void {
-    const { label } = task;
     const call = this.#running.get(task);
     if (call === undefined) return;
     this.#look();
     this.#running.delete(task);
-    const places = this.#places.get(label) ?? 1;
-    if (!call.hasSeenStall && (places === 0 || this.#crowded.has(label)))
-      this.#places.set(label, places + 1);
+    // A long call can see a stall of any cause.
+    if (!call.hasSeenStall || this.#clock.now() >= call.placeEndsAt) this.#addPlace(task.label);
     if (this.#running.size === 0) this.#timer?.cancel();
     this.#onRoom();
   }
@@ -108,6 +138,8 @@ export class AsyncQueries {
     const now = this.#clock.now();
     this.#stalledAt = now;
     this.#timeLimit.restAfter(now - elapsedMs);
+    // All calls may have ended before the shared place is free again.
+    this.#clock.setTimer(2 * TURN_MS, this.#onRoom);
     for (const [{ label }, call] of this.#running) {
       this.#places.set(label, 0);
       Object.assign(call, { placeEndsAt: now + PLACE_MS, hasSeenStall: true });

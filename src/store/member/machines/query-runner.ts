@@ -144,7 +144,7 @@ export class QueryRunner {
     const { clock, host, timeLimit } = this.#runner;
     const admitted = this.#async.admit([...this.#waiting]);
     this.#isTurnDue = false;
-    if (admitted.length === 0) return timeLimit.isResting ? this.#continueLater() : undefined;
+    if (admitted.length === 0) return;
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
     const { results, late } = timeLimit.runSome(admitted, run, host.logger);
     const started = admitted.slice(0, results.length + (late === undefined ? 0 : 1));

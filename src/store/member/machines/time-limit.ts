@@ -70,7 +70,7 @@ export class TimeLimit {
   /** Calls `start` when the earlier turns and the rest after them are over. The caller must then call `endTurn`. */
   waitForTurn(start: () => void): void {
     if (this.#line.push(start) > 1) return;
-    if (this.isResting) this.defer(start);
+    if (this.#isResting) this.defer(start);
     else start();
   }
 
@@ -117,13 +117,13 @@ export class TimeLimit {
   }
 
   /** Whether no task may run now, so that the member can exchange messages with the others. */
-  get isResting(): boolean {
+  get #isResting(): boolean {
     return this.#clock.now() < this.#restUntil;
   }
 
   /** Calls back when the event loop has turned, and the rest is over. */
   defer(callback: () => void): void {
-    if (this.isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
+    if (this.#isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
     else this.#clock.defer(callback);
   }
 
