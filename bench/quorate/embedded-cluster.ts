@@ -104,7 +104,8 @@ export class EmbeddedSystem implements Replicated {
   async findLeader(victim: "leader" | "follower" = "leader"): Promise<Leader> {
     const leader = await this.leader();
     const members = [...this.#members];
-    const [[, follower = leader] = [], other] = members.filter(([, member]) => member !== leader);
+    const [first, other] = members.filter(([, member]) => member !== leader);
+    const follower = first?.[1] ?? leader;
     const [id = "", failing = leader] =
       (victim === "leader" ? members.find(([, member]) => member === leader) : other) ?? [];
     const restart = async (): Promise<void> => {

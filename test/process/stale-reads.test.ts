@@ -117,7 +117,7 @@ test(
     }
     await untilAllRead();
 
-    if (longMs > 0) console.log({ faults, ...total });
+    if (longMs > 0) process.stdout.write(`${JSON.stringify({ faults, ...total })}\n`);
     expect(total.stale).toEqual([]);
     expect(total.fromMemory).toBeGreaterThan(0);
   },
