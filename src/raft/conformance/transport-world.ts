@@ -314,6 +314,8 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "TimeoutNow", ...base },
     { type: "ReadIndex", ...base, request: large, lease: true },
     { type: "ReadIndexResponse", ...base, request: large, index: 4, leaderCommit: 3 },
+    { type: "LeaseRequest", ...base, run: 7, askedAt: large },
+    { type: "LeaseGrant", ...base, run: 7, askedAt: large, durationMs: 180 },
     { type: "SnapshotChunk", ...base, ...bytes, done: false },
     { type: "SnapshotChunk", ...base, ...bytes, done: true },
     { type: "SnapshotChunkResponse", ...base, snapshotId: "snapshot", next: 2 },
