@@ -1,13 +1,14 @@
 /** Tests `embed` among the other tools of a project: watchers, preloads, builds and the command line. */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { embed } from "../../src/index.ts";
 import type { Embedded } from "../../src/index.ts";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { readNote } from "../../src/store/embed/notes.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../src/tools/cli/arguments.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../cli/support.ts";
@@ -133,6 +134,19 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     const optionsOf = await foundedAlone(use);
 
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+  });
+
+  test("a move that fails leaves no state without its log", async () => {
+    const optionsOf = await foundedAlone(() => Promise.resolve());
+    const { data } = optionsOf(1);
+    const wallTime = vi.spyOn(systemClock, "wallTime").mockReturnValue(1);
+    onTestFinished(() => wallTime.mockRestore());
+    mkdirSync(join(data, "unused-1"));
+    writeFileSync(join(data, "unused-1/state"), "in the way");
+
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
+
+    expect(readdirSync(data)).toEqual(expect.arrayContaining(["guard", "log", "state"]));
   });
 
   test("one that still runs is refused", async () => {

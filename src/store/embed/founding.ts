@@ -16,6 +16,7 @@ import { GUARD, hasData, STATE } from "./data-folder.ts";
 import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
 import type { Settings } from "./options.ts";
 
+/** In the order in which they are moved. After a crash, a state without its log would pass for the data of a new member. */
 const DATA = [STATE, "log", GUARD];
 const GITIGNORE = ".gitignore";
 const UNUSED = "unused-";
@@ -59,11 +60,7 @@ export async function prepareFolder(
   const isPlain = (await readdir(folder)).every(isOwnName);
   if (isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder))) {
     const aside = join(folder, `${UNUSED}${Math.floor(systemClock.wallTime())}`);
-    await move(
-      folder,
-      aside,
-      (await readdir(folder)).filter((name) => DATA.includes(name)),
-    );
+    for (const name of DATA) await move(folder, aside, [name]);
     logger.warn(
       `${folder} was founded as a cluster of one, perhaps by a build, and never had a key, a job or a lock. Its data was moved to ${aside}, which you can delete`,
     );
