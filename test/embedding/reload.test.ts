@@ -1,7 +1,8 @@
 /** Tests the option `reload` of `embed`, and the warnings without it. */
 
+import assert from "node:assert/strict";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine } from "../../src/index.ts";
+import { defineMachine, table } from "../../src/index.ts";
 import { PATIENCE_MS, temporaryFolder } from "../cli/support.ts";
 import { run } from "./application.ts";
 import { Lines, start } from "./members.ts";
@@ -41,6 +42,44 @@ describe("a reload (embedding rule 22)", () => {
     expect(await run({ ...FILES, "main.js": program }, "main.js")).toBe(
       "RAFT_INVALID_OPTION\ntrue v2 v1\nv3",
     );
+  });
+
+  test("a machine whose import changes after a reload of another module is loaded again", async () => {
+    const program = `
+      import { writeFileSync } from "node:fs";
+      import { embed } from "quorate";
+      import { shop } from "./shop.js";
+
+      const load = () => embed({ machines: "shop.js", reload: true });
+      await (await load()).use(shop).version();
+      const db = await load();
+      await db.use(shop).version();
+
+      writeFileSync("version.js", 'export const version = "v2";');
+      console.log(await db.use((await import("./shop.js?again")).shop).version());
+      await db.close();`;
+
+    expect(await run({ ...FILES, "main.js": program }, "main.js")).toBe("v2");
+  });
+
+  test("with a read lease, a module that has not run again gets the new queries, too", async () => {
+    const [before, after] = ["v1", "v2"].map((version) =>
+      defineMachine("shop", {
+        tables: { owners: table<string>() },
+        queries: { owner: ({ owners }) => `${version} ${owners.get("A1")}` },
+      }),
+    );
+    assert(before && after);
+    const options = { data: await temporaryFolder(), reload: true, consistency: "lease" } as const;
+    const db = await start({ ...options, machines: [before] });
+    const shop = db.use(before);
+    await db.table(before, "owners").put("A1", "ann");
+    expect(await shop.owner()).toBe("v1 ann");
+
+    await start({ ...options, machines: [after] });
+
+    await db.table(after, "owners").put("A1", "bob");
+    for (let call = 0; call < 20; call += 1) expect(await shop.owner()).toBe("v2 bob");
   });
 
   test("a later call replaces the machines, and stops workers, cron jobs and candidates, but no locks", async () => {

@@ -44,6 +44,8 @@ const NO_OPTIONS: ReadOptions = {};
 type Run = CallOutcome | string | undefined;
 
 export class OwnReads implements Shortcuts {
+  /** Whether queries may run in this thread, with the code that the caller has. */
+  runsQueries = true;
   readonly #calls: Calls;
   readonly #store: StoreCalls;
   readonly #clock: Clock;
@@ -169,7 +171,8 @@ export class OwnReads implements Shortcuts {
   /** Marks only rise, and each is checked after the lease. So all values were current at that one moment. */
   #run(machine: Machine, call: Call, options: ReadOptions, now: number): Run {
     const { consistency = this.#calls.settings.consistency } = options;
-    const member = consistency === "lease" ? this.#memberFor(options) : undefined;
+    const member =
+      consistency === "lease" && this.runsQueries ? this.#memberFor(options) : undefined;
     const query = machine.queries[call.name];
     if (member === undefined || query === undefined || !areShort(call.arguments)) return undefined;
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.

@@ -138,14 +138,15 @@ async function start(options: EmbedOptions, given: Settings): Promise<Started<Em
       leaseTtlMs,
       logger,
     });
-    onClient?.(new OwnReads(client));
+    const own = new OwnReads(client);
+    onClient?.(own);
     const db = withMember(client, id, supervisor, async (changes) => {
       if (security === undefined) return throwIfInvalid([OWN_LINK]);
       security.update(changes, id);
       (link as TcpClientLink).setCredentials({ secret: changes.secret, tls: changes.tls });
       await supervisor.renew(security.credentials);
     });
-    return { db, supervisor, logger };
+    return { db, reads: own, supervisor, logger };
   } catch (error) {
     await supervisor.close();
     throw error;

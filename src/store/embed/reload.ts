@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { KvClient } from "../client/client.ts";
+import type { OwnReads } from "../client/own-reads.ts";
 import type { Machine } from "../protocol/machines.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";
@@ -13,6 +14,7 @@ import type { Supervisor } from "./supervisor.ts";
 /** The result of the first call. */
 export interface Started<Client extends KvClient> {
   readonly db: Client;
+  readonly reads: OwnReads;
   readonly supervisor: Supervisor;
   readonly logger: Logger;
 }
@@ -51,24 +53,26 @@ export function reloading<Client extends KvClient>(
 class Reloader<Client extends KvClient> {
   readonly db: Client;
   closed: Promise<void> | undefined;
+  readonly #reads: OwnReads;
   readonly #supervisor: Supervisor;
   readonly #logger: Logger;
   readonly #options: EmbedOptions;
   #machines: Settings["machines"];
   /** Stops the last worker, cron job or candidate with each name. */
   readonly #running = new Map<string, AbortController>();
-  /** All machines that `use` has got, and the names of those since the last start of the member. */
+  /** All machines that `use` has got, and their names. */
   readonly #seen = new WeakSet<Machine>();
   readonly #names = new Set<string>();
   /** The last restart, until it has succeeded. */
   #restarting: Promise<void> | undefined;
 
   constructor(
-    { db, supervisor, logger }: Started<Client>,
+    { db, reads, supervisor, logger }: Started<Client>,
     options: EmbedOptions,
     { machines }: Settings,
   ) {
     this.db = db;
+    this.#reads = reads;
     this.#supervisor = supervisor;
     this.#logger = logger;
     this.#options = options;
@@ -139,7 +143,7 @@ class Reloader<Client extends KvClient> {
     return { ...options, signal } as Options;
   }
 
-  /** A second machine with the same name shows that its module has run again. */
+  /** A second machine with the same name shows that its module has run again, perhaps because of an import that has changed after the last restart. */
   #onMachine(machine: Machine): void {
     if (this.#seen.has(machine) || typeof this.#machines !== "string" || isProduction()) return;
     this.#seen.add(machine);
@@ -150,7 +154,8 @@ class Reloader<Client extends KvClient> {
   }
 
   #restart(): Promise<void> {
-    this.#names.clear();
+    // Modules that have not run again still have the old machines.
+    this.#reads.runsQueries = false;
     const restart = (): Promise<void> => this.#supervisor.restart(this.#machines);
     const restarting = (this.#restarting?.then(restart, restart) ?? restart()).then(() => {
       if (this.#restarting === restarting) this.#restarting = undefined;
