@@ -12,4 +12,9 @@ app.post("/seats/:seat/:user", async ({ params }, response) => {
 });
 
 const server = app.listen(process.env.PORT ?? 3000);
-for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => server.close(() => db.close()));
+for (const name of ["SIGTERM", "SIGINT"])
+  process.once(name, () => {
+    // Without this header, a client that keeps using its connection would keep the server open.
+    server.prependListener("request", (_, response) => response.setHeader("connection", "close"));
+    server.close(() => db.close());
+  });
