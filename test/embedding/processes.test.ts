@@ -88,7 +88,7 @@ describe("the module of the machines (embedding rule 11)", () => {
 
     expect((await run(files, "main.js")).split("\n")).toEqual(
       [
-        /missing\.js.* Name the file that Node runs/,
+        /missing\.js.* Name the file that Node runs.* outputFileTracingIncludes/,
         /empty\.js exports no machine/,
         /throws\.js: no database/,
         /calls embed: move the machines/,

@@ -278,6 +278,19 @@ async function expectWorkingBuild(
   }
 }
 
+/** Lets the machine of Next.js import a file, and that file a package. The standalone output needs both. */
+function addImports(service: Service): void {
+  service.write(
+    "node_modules/verbs/package.json",
+    '{ "name": "verbs", "type": "module", "main": "index.js" }',
+  );
+  service.write("node_modules/verbs/index.js", 'export const verb = "belongs to";\n');
+  service.write("lib/words.js", 'export { verb } from "verbs";\n');
+  const shop = service.read(NEXT.shop).replace("belongs to", "${verb}");
+  service.write(NEXT.shop, `import { verb } from "./words.js";\n${shop}`);
+  service.edit("next.config.ts", '"quorate"', '"quorate", "verbs"');
+}
+
 beforeAll(async () => {
   await sh(`npm pack --silent --pack-destination ${scratch}`, ROOT);
   tarball = join(scratch, readdirSync(scratch)[0] ?? "");
@@ -293,6 +306,7 @@ describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (name, fra
 
   test("three instances of the build survive the loss of the leader, and stop cleanly", async () => {
     const service = await Service.install(framework.example);
+    if (framework.example === "nextjs") addImports(service);
     if (name.endsWith("webpack")) {
       const guide = readFileSync(join(ROOT, "docs/frameworks.md"), "utf8");
       service.edit(

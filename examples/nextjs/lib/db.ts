@@ -2,7 +2,10 @@ import { join } from "node:path";
 import { embed } from "quorate";
 import { mail } from "./shop";
 
-export const db = await embed({ machines: join(process.cwd(), "lib/shop.ts"), reload: true });
+// Next.js copies a folder that is named like this to the standalone output, and with it the files that shop.ts imports.
+const lib = join(process.cwd(), "lib");
+
+export const db = await embed({ machines: join(lib, "shop.ts"), reload: true });
 
 if (process.env.NEXT_PHASE !== "phase-production-build") {
   void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));
