@@ -62,7 +62,7 @@ describe("a reload (embedding rule 22)", () => {
     expect(await run({ ...FILES, "main.js": program }, "main.js")).toBe("v2");
   });
 
-  test("with a read lease, a module that has not run again gets the new queries, too", async () => {
+  test("a module that has not run again gets the new queries, also with a read lease", async () => {
     const [before, after] = ["v1", "v2"].map((version) =>
       defineMachine("shop", {
         tables: { owners: table<string>() },
