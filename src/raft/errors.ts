@@ -173,4 +173,4 @@ const PERMISSION_ADVICE =
   "Start the process without --permission: a data folder needs native addons and fsync, and Node's permission model has no option that allows fsync";
 
 const BUNDLE_ADVICE =
-  'If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. With next build --webpack, set outputFileTracingIncludes: { "/**": ["lib/**", "node_modules/@koromix/**"] }. Otherwise install quorate again on this machine, with its optional dependencies';
+  "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this machine, with its optional dependencies";

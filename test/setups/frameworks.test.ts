@@ -299,7 +299,7 @@ beforeAll(async () => {
 
 afterAll(() => rm(scratch, { recursive: true }));
 
-describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (name, framework) => {
+describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (_, framework) => {
   test("the development mode runs only the new code after each change, with the old data", async () => {
     await expectFreshCode(await Service.install(framework.example), framework);
   });
@@ -307,14 +307,6 @@ describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (name, fra
   test("three instances of the build survive the loss of the leader, and stop cleanly", async () => {
     const service = await Service.install(framework.example);
     if (framework.example === "nextjs") addImports(service);
-    if (name.endsWith("webpack")) {
-      const guide = readFileSync(join(ROOT, "docs/frameworks.md"), "utf8");
-      service.edit(
-        "next.config.ts",
-        "{",
-        `{ ${/`(outputFileTracingIncludes: .*?)`/.exec(guide)?.[1]},`,
-      );
-    }
     await expectWorkingBuild(service, framework);
   });
 });

@@ -3,7 +3,8 @@ import { embed } from "quorate";
 import { mail } from "./shop";
 
 // Next.js copies a folder that is named like this to the standalone output, and with it the files that shop.ts imports.
-const lib = join(process.cwd(), "lib");
+const lib = `${process.cwd()}/lib`; // webpack finds this form,
+void join(process.cwd(), "lib"); // and Turbopack this one.
 
 export const db = await embed({ machines: join(lib, "shop.ts"), reload: true });
 

@@ -1,6 +1,7 @@
 /** Calls functions of the C library that Node lacks. Linux, macOS and the BSDs have them, but Windows does not. */
 
 import { createRequire } from "node:module";
+import { arch, platform } from "node:os";
 import type koffiModule from "koffi";
 import { cannotLoad } from "../errors.ts";
 
@@ -26,6 +27,11 @@ function loadKoffi(): typeof koffiModule {
   try {
     // In this form, tools that collect the files of a deployment find the package.
     const require = createRequire(import.meta.url);
+    // This never runs. It names the binaries for @vercel/nft, which misses them in koffi's loader, and cannot evaluate `process.arch`.
+    void (() => [
+      require.resolve(`@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`),
+      require.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
+    ]);
     return require("koffi") as typeof koffiModule;
   } catch (cause) {
     throw cannotLoad("koffi", cause);
