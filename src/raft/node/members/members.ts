@@ -117,7 +117,7 @@ export class Members {
     return this.#announced.get(id)?.peer;
   }
 
-  /** Returns a message of the core in a form that its receiver understands, or `undefined` if there is none. */
+  /** Adapts a message if its receiver runs version 0.2.0. Returns `undefined` if the message must not be sent. */
   forReceiver(message: Message): Message | undefined {
     const isShort = message.type === "Heartbeat" && message.promise === "short";
     if (!isShort && message.type !== "LeaseRequest") return message;
