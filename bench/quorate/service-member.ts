@@ -2,21 +2,21 @@
 
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { Keys } from "../load/target.ts";
-import { importFrom, THIS_BUILD } from "./build.ts";
+import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
-import { QuorateTarget } from "./target.ts";
 
 const { build, id, members, folder, thread, consistency, keepsReading } = JSON.parse(
   process.argv[2] ?? "",
 ) as MemberOptions;
+// The module of the machine reads this variable when it is loaded, here and in the member's thread.
+process.env["BENCH_BUILD"] = build;
+const { QuorateTarget } = await import("./target.ts");
 const { embed } = await importFrom(build, "quorate");
 const db = await embed({
   id,
   peers: members.map((member) => `${member.id}=${member.address}`).join(),
   data: folder,
-  // The machine imports this build.
-  machines:
-    build === THIS_BUILD.folder ? new URL("./counter-machine.js", import.meta.url) : undefined,
+  machines: new URL("./counter-machine.js", import.meta.url),
   thread,
   // Version 0.2.0 refuses this option.
   ...(consistency && { consistency }),

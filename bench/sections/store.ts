@@ -68,10 +68,11 @@ export async function measureFootprint(run: Run, clusters: Clusters): Promise<vo
       }
       await clusters.stop();
     };
-    for (const build of new Set(clusters.builds))
+    for (const build of new Set(clusters.builds)) {
       await fill("MiB of a member", QuorateSystem.start(build, 1), 8);
-    const service = EmbeddedSystem.start(THIS_BUILD, 1, { snapshots: true, thread: true });
-    await fill("MiB of a service with embed", service, 1);
+      const service = EmbeddedSystem.start(build, 1, { snapshots: true, thread: true });
+      await fill("MiB of a service with embed", service, 1);
+    }
   }
 }
 
