@@ -14,6 +14,15 @@ import type { Opened } from "./level-database.ts";
 import { Garbage } from "./level-garbage.ts";
 import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
+/** The methods that abstract-level demands from the chained batch of an implementation. Unlike the public ones, they work after a write. */
+interface NativeBatch {
+  _put(key: string, value: Uint8Array): void;
+  _del(key: string): void;
+  _write(options: { readonly sync: boolean }): Promise<void>;
+  _clear(): void;
+  close(): Promise<void>;
+}
+
 const OPTIONS = { keyEncoding: "utf8", valueEncoding: "view" } as const;
 
 /** The names of all files that LevelDB creates. */
@@ -57,6 +66,11 @@ export class LevelTableStore implements TableStore {
   readonly #path: string;
   #opened: Opened | undefined;
   #garbage: Garbage | undefined;
+  /**
+   * An empty batch for the next write, which keeps the capacity of the largest one. classic-level 3.0.0 frees a batch only in a garbage
+   * collection, and V8 does not know its size.
+   */
+  #spare: NativeBatch | undefined;
   /** Whether nothing was written since `open` has created a new database. */
   #isNew = false;
 
@@ -120,24 +134,31 @@ export class LevelTableStore implements TableStore {
   }
 
   async batch(changes: Iterable<TableChange>, options: { readonly sync: boolean }): Promise<void> {
-    const batch = this.#database.batch();
-    let bytes = 0;
+    const database = this.#database;
+    const batch = this.#spare ?? (database.batch() as unknown as NativeBatch);
+    this.#spare = undefined;
+    let [bytes, sliceEnd] = [0, SLICE_BYTES];
     try {
       if (this.#isNew) await rm(join(this.#path, OLD_DATABASE), { recursive: true, force: true });
       this.#isNew = false;
       for (const [key, value] of changes) {
-        if (value === undefined) batch.del(key);
-        else batch.put(key, value);
+        if (value === undefined) batch._del(key);
+        else batch._put(key, value);
         bytes += CHANGE_BYTES + (value?.length ?? 0);
-        if (bytes < SLICE_BYTES) continue;
-        bytes = 0;
+        if (bytes < sliceEnd) continue;
+        sliceEnd = bytes + SLICE_BYTES;
         await new Promise<void>((resolve) => systemClock.defer(resolve));
       }
-      await batch.write(options);
+      // The native code does not check this.
+      if (database !== this.#database) throw new Error("it was closed");
+      await batch._write(options);
       this.#garbage?.onBatch();
     } catch (error) {
-      await batch.close();
       throw this.#failure(error, "write");
+    } finally {
+      batch._clear();
+      if (database === this.#opened?.database && this.#spare === undefined) this.#spare = batch;
+      else await batch.close();
     }
   }
 
@@ -174,7 +195,7 @@ export class LevelTableStore implements TableStore {
 
   async close(): Promise<void> {
     const opened = this.#opened;
-    this.#opened = undefined;
+    this.#opened = this.#spare = undefined;
     if (opened === undefined) return;
     try {
       await this.#garbage?.close();
