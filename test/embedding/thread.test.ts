@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { RaftError } from "../../src/index.ts";
 import { Program, temporaryFolder } from "../cli/support.ts";
+import { run } from "./application.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 
 function block(durationMs: number): void {
@@ -109,6 +110,61 @@ test("embed rejects with the error of the thread's first start, and frees the fo
   });
   expect((await start({ data })).member.isHere).toBe(true);
 });
+
+const HOARDER = {
+  "hoard.js": `
+    import { defineMachine } from "quorate";
+
+    const kept = [];
+    export const hoard = defineMachine("hoard", {
+      tables: {},
+      queries: {
+        grow() {
+          for (let n = 0; n < 100; n += 1) kept.push(Array(10_000).fill(n));
+        },
+      },
+    });`,
+  "main.js": `
+    import { embed } from "quorate";
+    import { hoard } from "./hoard.js";
+
+    let isFull = false;
+    const error = (text) => ((isFull = true), console.log(text));
+    const db = await embed({
+      machines: new URL("./hoard.js", import.meta.url),
+      maxHeapBytes: 64 * 2 ** 20,
+      commandTimeoutMs: 10_000,
+      logger: { info() {}, warn() {}, error },
+    });
+    await db.put("key", "kept");
+    while (!isFull) await db.use(hoard).grow();
+    console.log((await db.get("key")).value);
+    await db.close();`,
+};
+
+test.each([
+  [[], "64 MiB: raise the option maxHeapBytes of embed"],
+  [["--max-old-space-size=100"], "raise Node's flag --max-old-space-size=100"],
+])(
+  "a member with a full heap names the setting, and starts again with its data: %j (embedding rule 29)",
+  async (flags, advice) => {
+    const [reason, value] = (await run(HOARDER, ...flags, "main.js")).split("\n");
+
+    expect(reason).toMatch(/^starts again .* has reached the limit of its heap/);
+    expect(reason).toContain(advice);
+    expect(value).toBe("kept");
+  },
+);
+
+test.each([{ maxHeapBytes: 1000 }, { maxHeapBytes: 2 ** 30, thread: false }])(
+  "embed refuses %j (embedding rule 29)",
+  async (options) => {
+    await expect(start({ thread: true, ...options })).rejects.toMatchObject({
+      code: "RAFT_INVALID_OPTION",
+      message: expect.stringContaining("maxHeapBytes") as unknown,
+    });
+  },
+);
 
 /** Synchronous, so that it happens before the restart. */
 function damage(data: string): void {

@@ -16,6 +16,7 @@ import {
   folderPath,
   format,
   hasMethods,
+  integer,
   memberName,
   must,
   throwIfInvalid,
@@ -74,6 +75,12 @@ export interface EmbedOptions
   readonly reload?: boolean | undefined;
   /** Whether the member runs in a worker thread, where a blocked event loop of the service does not disturb it. Default `true`. */
   readonly thread?: boolean | undefined;
+  /**
+   * Limit in bytes for the heap of the member's thread, at least 64 MiB. With a higher limit, V8 collects garbage later. A member that reaches
+   * it fails with `RAFT_INTERNAL` and starts again. Node's flag `--max-old-space-size` overrides it. Default: 1000 MiB, or the limit of
+   * the calling thread if that is lower.
+   */
+  readonly maxHeapBytes?: number | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
   readonly logger?: Logger | undefined;
   /** A storage instead of `data`. The state is then kept in memory. Needs `thread: false`. A member that fails is not started again. */
@@ -94,6 +101,7 @@ export interface Settings extends MemberSettings {
   readonly asksToJoin: boolean;
   /** Whether a process of version 0.2.0 has run the member while this one waited. Others of that version may still need its note. */
   readonly sharesWithOld?: boolean;
+  readonly maxHeapBytes: number | undefined;
 }
 
 interface Peer {
@@ -121,6 +129,7 @@ const rules: Rules<keyof EmbedOptions> = {
   ),
   reload: trueOrFalse,
   thread: trueOrFalse,
+  maxHeapBytes: integer(64 * 2 ** 20),
   logger: hasMethods("info", "warn", "error"),
   ...memberCredentialRules,
   insecure: trueOrFalse,
@@ -182,6 +191,7 @@ export function settingsOf(given: EmbedOptions, environment = process.env): Sett
     tcp: { listen, secret, tls, revoked, insecure, maxClients },
     transport: given.transport,
     link: given.link,
+    maxHeapBytes: given.maxHeapBytes,
     others,
     asksToJoin: given.join === true && others.length > 0,
   };
@@ -218,6 +228,7 @@ function contradictionsIn(
       !Array.isArray(machines) &&
       "reload with thread: false needs a list of machines, because Node loads a module only once",
     thread && (storage ?? transport) && "storage and transport need thread: false",
+    !thread && options.maxHeapBytes !== undefined && "maxHeapBytes excludes thread: false",
     storage && data !== undefined && "storage and data exclude each other",
     transport &&
       (options.secret ?? options.tls ?? options.revoked) !== undefined &&

@@ -12,6 +12,7 @@ import type { Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { onAbort } from "../../raft/util/scope.ts";
+import { fullHeapIn, heapLimits } from "./heap.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 import { flagsOfProcess } from "./preloads.ts";
@@ -56,11 +57,13 @@ export async function serveInThread(
   const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
   const { port1: port, port2 } = new MessageChannel();
   const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx: tsxFor(modules) };
+  const resourceLimits = heapLimits(settings.maxHeapBytes);
   const thread = newThread(BOOTSTRAP, {
     eval: true,
     workerData: data,
     transferList: settings.own === undefined ? [port2] : [port2, settings.own.port],
     name: "quorate",
+    resourceLimits,
   });
   const order = (message: Order): void => port.postMessage(message, []);
   let failure: RaftError | undefined;
@@ -77,9 +80,8 @@ export async function serveInThread(
   port.on("message", onReports);
   thread.on("error", (cause: unknown) => {
     const code = isRaftError(cause, "RAFT_INVALID_OPTION") ? cause.code : "RAFT_INTERNAL";
-    failure ??= new RaftError(code, `the member's thread has crashed: ${messageOf(cause)}`, {
-      cause,
-    });
+    const text = fullHeapIn(cause, resourceLimits) ?? `has crashed: ${messageOf(cause)}`;
+    failure ??= new RaftError(code, `the member's thread ${text}`, { cause });
   });
   const ignore = onAbort(service.signal, () => {
     order("stop");
