@@ -30,6 +30,7 @@ export const SECTIONS = [
   "security",
   "log",
   "store",
+  "start",
   "footprint",
   "verify",
   "memory",

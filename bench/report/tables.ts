@@ -39,6 +39,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   security: "Writes of 256 clients without encryption, with a secret and with certificates",
   log: "One member without snapshots, by the length of its log",
   store: "One server, by the number of keys",
+  start: "A new service that calls embed, from the start of its process to its first write",
   footprint: "Resident memory of one process, after each key was written twice",
   verify: "Writes while three members compare their states",
   memory: "Memory of three members that run jobs",

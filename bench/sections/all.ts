@@ -10,6 +10,7 @@ import * as failover from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
 import { measureReadCosts, measureServiceReads, measureYcsb } from "./service-reads.ts";
+import { measureStart } from "./start.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
 import { measureTransfer } from "./transfer.ts";
 import { measureWatch } from "./watch.ts";
@@ -42,6 +43,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   security: alone(loads.measureSecurity),
   log: alone(measureLog),
   store: alone(measureStore),
+  start: alone(measureStart),
   footprint: alone(measureFootprint),
   verify: alone(measureVerify),
   memory: alone(measureMemory),
