@@ -1,4 +1,4 @@
-// Compiles the sources into `dist`, unless they are the same as in the last build. npm runs this before it packs the package
+// Compiles and bundles the sources into `dist`, unless they are the same as in the last build. npm runs this before it packs the package
 // and before most scripts. It compares contents, because `tsc --build` misses a file that is replaced by an older one.
 
 import { spawnSync } from "node:child_process";
@@ -18,7 +18,7 @@ const PROJECTS = ["tsconfig.json", "src/tools/dashboard/page"];
 const FOLDERS = ["src", "sim", "bench"];
 /** Files of the pages for browsers, which the compiler does not copy. */
 const ASSETS = /\.(?:html|css|js)$/;
-const PROGRAM = "dist/src/tools/cli/main.js";
+const PROGRAM = "dist/bundles/src/tools/cli/main.js";
 const STAMP = "dist/build.sha256";
 
 /** Returns the files in these folders that match `pattern`. */
@@ -61,22 +61,26 @@ function removeUnused(folders) {
   }
 }
 
+/** Runs a script, and ends the build if the script fails. */
+function run(...args) {
+  const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
+  if (status !== 0) process.exit(status ?? 1);
+}
+
 process.chdir(import.meta.dirname);
-const settings = ["build.mjs", "package.json", "package-lock.json", "tsconfig.json"];
+const settings = ["build.mjs", "bundle.mjs", "package.json", "package-lock.json", "tsconfig.json"];
 const assets = filesIn(FOLDERS, ASSETS);
 const sources = hashOf([...settings, ...assets, ...filesIn(FOLDERS, /\.(?:ts|json)$/)]);
 const built = FOLDERS.map((folder) => join("dist", folder));
-const stamp = () => `${sources} ${hashOf(filesIn(built, /\.(?:js|ts|html|css)$/))}`;
+const stamp = () =>
+  `${sources} ${hashOf(filesIn([...built, "dist/bundles"], /\.(?:js|ts|html|css)$/))}`;
 
 if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   rmSync(STAMP, { force: true });
-  for (const project of PROJECTS) {
-    const compiler = ["node_modules/typescript/bin/tsc", "--project", project];
-    const { status } = spawnSync(process.execPath, compiler, { stdio: "inherit" });
-    if (status !== 0) process.exit(status ?? 1);
-  }
+  for (const project of PROJECTS) run("node_modules/typescript/bin/tsc", "--project", project);
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
+  run("bundle.mjs");
   chmodSync(PROGRAM, 0o755);
   writeFileSync(STAMP, stamp());
 }

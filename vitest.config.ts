@@ -62,6 +62,6 @@ export default defineConfig({
     isolate: false,
     // Two more than processors, because many tests wait for disks and for other processes.
     maxWorkers: availableParallelism() + 2,
-    server: { deps: { external: [/\/dist\/(?:src|sim|bench)\//] } },
+    server: { deps: { external: [/\/dist\/(?:src|sim|bench|bundles)\//] } },
   },
 });

@@ -46,7 +46,9 @@ function importsOf({ path, text }: Source): Import[] {
 
 /** The source files of the `exports` in `package.json`. */
 const ENTRY_POINTS: readonly string[] = [
-  ...readFileSync(join(root, "package.json"), "utf8").matchAll(/"default": "\.\/dist\/(.*)\.js"/g),
+  ...readFileSync(join(root, "package.json"), "utf8").matchAll(
+    /"default": "\.\/dist\/bundles\/(.*)\.js"/g,
+  ),
 ].map(([, path]) => `${path}.ts`);
 
 interface Row {

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import { connect } from "../../dist/src/index.js";
+import { connect } from "../../dist/bundles/src/index.js";
 
 const JOB_INTERVAL_MS = 1000;
 

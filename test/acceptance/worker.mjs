@@ -4,7 +4,7 @@
  */
 
 import { subscribe } from "node:diagnostics_channel";
-import { connect } from "../../dist/src/index.js";
+import { connect } from "../../dist/bundles/src/index.js";
 
 const { application, server, ttlMs, endpoints, concurrency } = JSON.parse(process.argv[2]);
 const client = connect({ endpoints, leaseTtlMs: ttlMs });

@@ -30,8 +30,8 @@ function bench(cwd: string, args: string): Promise<{ stdout: string; stderr: str
 async function movedBuild(): Promise<string> {
   const folder = await newFolder();
   const manifest = await readFile(join(ROOT, "package.json"), "utf8");
-  await writeFile(join(folder, "package.json"), manifest.replaceAll("dist/src/", "moved/"));
-  await symlink(join(ROOT, "dist/src"), join(folder, "moved"));
+  await writeFile(join(folder, "package.json"), manifest.replaceAll("dist/bundles/", "moved/"));
+  await symlink(join(ROOT, "dist/bundles"), join(folder, "moved"));
   return folder;
 }
 

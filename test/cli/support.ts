@@ -24,7 +24,7 @@ import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 
 /** Path of the built command line. */
 export const PROGRAM: string = fileURLToPath(
-  new URL("../../dist/src/tools/cli/main.js", import.meta.url),
+  new URL("../../dist/bundles/src/tools/cli/main.js", import.meta.url),
 );
 if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm run build" first`);
 

@@ -13,6 +13,7 @@ import { readNote } from "../../src/store/embed/notes.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../src/tools/cli/arguments.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../cli/support.ts";
 import { ROOT } from "../support/example.ts";
+import { modulesIn } from "../setups/bundles.ts";
 import { run } from "./application.ts";
 import { Lines, nextThread, start, threeMembers } from "./members.ts";
 
@@ -255,8 +256,8 @@ test.each([
 );
 
 describe("bundlers (embedding rule 28)", () => {
-  test("a bundler that evaluates the constants of Turbopack finds no path to native code", async () => {
-    const { metafile } = await build({
+  test("a bundler that evaluates the constants of Turbopack finds no path to native code, and has no warning", async () => {
+    const { metafile, warnings } = await build({
       stdin: { contents: 'export * from "quorate";', resolveDir: ROOT },
       define: { "process.turbopack": "true" },
       bundle: true,
@@ -266,9 +267,12 @@ describe("bundlers (embedding rule 28)", () => {
       write: false,
     });
 
-    const inputs = Object.keys(metafile.inputs);
+    const inputs = Object.keys(metafile.inputs)
+      .filter((path) => path !== "<stdin>")
+      .flatMap((path) => [path, ...modulesIn(path)]);
     expect(inputs).toContainEqual(expect.stringMatching(/embed\/embed\.js$/));
     expect(inputs.filter((path) => /libc\.js|start-thread|level/.test(path))).toEqual([]);
+    expect(warnings).toEqual([]);
   });
 
   test("embed names the setting if it runs in a bundle of webpack", async () => {

@@ -2,7 +2,7 @@
 
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { embed } from "../../dist/src/index.js";
+import { embed } from "../../dist/bundles/src/index.js";
 
 const text = { type: "string" };
 const options = { id: text, peers: text, data: text, machines: text };

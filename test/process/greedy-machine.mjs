@@ -1,6 +1,6 @@
 /** A machine whose commands and queries read and write as much as they are told to. Uses the built package. */
 
-import { defineMachine, table } from "../../dist/src/index.js";
+import { defineMachine, table } from "../../dist/bundles/src/index.js";
 
 function read({ values }, first, count) {
   return Array.from({ length: count }, (_, n) => values.get(String(first + n)));

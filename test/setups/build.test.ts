@@ -1,4 +1,4 @@
-/** Tests when `build.mjs` runs the compiler and which files it keeps, in a small project whose compiler only copies a file. */
+/** Tests when `build.mjs` runs the compiler and which files it keeps, in a small project whose compiler and bundler only copy a file. */
 
 import { spawnSync } from "node:child_process";
 import {
@@ -20,9 +20,13 @@ const COMPILER = `
   fs.cpSync("src/tools/cli/main.ts", "dist/src/tools/cli/main.js");
   process.exitCode = fs.readFileSync("src/tools/cli/main.ts", "utf8") === "wrong" ? 2 : 0;`;
 
+const BUNDLER = `
+  import { cpSync } from "node:fs";
+  cpSync("dist/src/tools", "dist/bundles/src/tools", { recursive: true });`;
+
 async function smallProject() {
   const folder = await temporaryFolder();
-  const program = join(folder, "dist/src/tools/cli/main.js");
+  const program = join(folder, "dist/bundles/src/tools/cli/main.js");
   // Like a file that is put back from a copy, it seems older than each build.
   const write = (name: string, text: string): void => {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
@@ -36,6 +40,7 @@ async function smallProject() {
   };
   cpSync(new URL("../../build.mjs", import.meta.url), join(folder, "build.mjs"));
   write("node_modules/typescript/bin/tsc", COMPILER);
+  write("bundle.mjs", BUNDLER);
   write("package.json", '{ "exports": {} }');
   return { folder, program, write, build };
 }

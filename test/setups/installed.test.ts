@@ -86,7 +86,7 @@ async function startCluster(
     ];
     const operands = [
       ...options,
-      "node_modules/quorate/dist/src/tools/cli/main.js",
+      "node_modules/quorate/dist/bundles/src/tools/cli/main.js",
       ...member,
       ...more,
     ];

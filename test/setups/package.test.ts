@@ -9,10 +9,11 @@ import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { embed } from "../../src/index.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
+import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
-const MAX_FILES = 900;
-const MAX_BYTES = 6_500_000;
+const MAX_FILES = 450;
+const MAX_BYTES = 5_000_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
@@ -34,11 +35,29 @@ async function outputOf(program: string, ...operands: readonly string[]): Promis
   return (await promisify(execFile)(program, operands, { cwd: root })).stdout;
 }
 
+async function exportsOf(paths: readonly string[]): Promise<unknown> {
+  const program = `
+    const modules = await Promise.all(${JSON.stringify(paths)}.map((path) => import(path)));
+    console.log(JSON.stringify(modules.map(Object.keys)));`;
+  return JSON.parse(await outputOf(process.execPath, "--input-type=module", "--eval", program));
+}
+
 test("the package has no script that npm runs during an installation", () => {
   const scripts = Object.keys(manifest.scripts);
   expect(
     scripts.filter((name) => /^(?:pre|post)?(?:install|prepare)$|^prepublish$/.test(name)),
   ).toEqual([]);
+});
+
+test("each entry point has the same exports as its module", async () => {
+  const bundles = Object.values(manifest.exports).flatMap((entry) =>
+    typeof entry === "string" ? [] : (entry["default"] ?? []),
+  );
+
+  const expected = await exportsOf(bundles.map((path) => path.replace("/bundles/", "/")));
+
+  expect(expected).toContainEqual(expect.arrayContaining(["embed"]));
+  expect(await exportsOf(bundles)).toEqual(expected);
 });
 
 describe("the packed files", () => {
@@ -78,12 +97,21 @@ describe("the packed files", () => {
       typeof entry === "string" ? entry : Object.values(entry),
     );
     const others = [
-      "dist/src/store/embed/thread-main.js",
-      "dist/src/tools/dashboard/page/index.html",
-      "dist/sim/report/page/script.js",
+      "dist/bundles/src/store/embed/thread-main.js",
+      "dist/bundles/src/tools/dashboard/page/index.html",
+      "dist/bundles/sim/report/page/script.js",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
     expect(needed.filter((path) => !isPacked(join(path)))).toEqual([]);
+  });
+
+  test("the package has each module only once, in a bundle", () => {
+    const scripts = files.map(({ path }) => path).filter((path) => /^dist\/.*\.js$/.test(path));
+    const modules = scripts.flatMap((path) => modulesIn(join(root, path)));
+
+    expect(scripts.filter((path) => !path.startsWith("dist/bundles/"))).toEqual([]);
+    expect(modules).toContain("dist/src/raft/errors.js");
+    expect(modules.filter((path, at) => modules.indexOf(path) !== at)).toEqual([]);
   });
 
   test("the packed modules and declarations import only packed files", () => {
@@ -110,31 +138,33 @@ describe("the code that a program loads", () => {
     LevelDB: /\/classic-level\//,
     koffi: /\/koffi\//,
     "native code": /\.node$/,
-    simulator: /\/dist\/sim\//,
-    library: /\/dist\/src\/raft\/(core|node|storage)\//,
-    member: /\/dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
-    "two-phase commit": /\/dist\/src\/store\/two-phase\//,
-    store: /\/dist\/src\/store\//,
+    simulator: /^dist\/sim\//,
+    library: /^dist\/src\/raft\/(core|node|storage)\//,
+    member: /^dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
+    "two-phase commit": /^dist\/src\/store\/two-phase\//,
+    store: /^dist\/src\/store\//,
   };
 
-  /** Returns the names of the parts that a program loads, and its number of files from `src`. */
-  async function loadedBy(program: string): Promise<{ parts: string[]; files: number }> {
+  /** Returns the names of the parts that a program loads, and its numbers of bundles and of modules in them. */
+  async function loadedBy(program: string) {
     const options = ["--input-type=module", "--eval", program + LIST_SCRIPTS];
     const paths = (await outputOf(process.execPath, ...options)).split("\n");
+    const bundles = paths.filter((path) => path.includes("/dist/bundles/"));
+    const modules = bundles.flatMap((url) => modulesIn(new URL(url)));
     const parts = Object.entries(PARTS).flatMap(([name, pattern]) =>
-      paths.some((path) => pattern.test(path)) ? name : [],
+      [...paths, ...modules].some((path) => pattern.test(path)) ? name : [],
     );
-    return { parts, files: paths.filter((path) => path.includes("/dist/src/")).length };
+    return { parts, bundles: bundles.length, modules: modules.length };
   }
 
   /** Each import of version 0.2.0 has loaded so many files. */
   const FORMER_FILES = 253;
 
   test("quorate/raft loads only the library", async () => {
-    const { parts, files } = await loadedBy('import "quorate/raft";');
+    const { parts, modules } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(files).toBeLessThanOrEqual(0.45 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.45 * FORMER_FILES);
   });
 
   test("a client that writes and reads loads no native code and no code of a member", async () => {
@@ -150,7 +180,7 @@ describe("the code that a program loads", () => {
     onTestFinished(() => db.close());
     await db.ready();
 
-    const { parts, files } = await loadedBy(`
+    const { parts, modules } = await loadedBy(`
       import { connect } from "quorate";
       const db = connect({ endpoints: ["${address}"], timeoutMs: 30_000 });
       await db.put("key", 1);
@@ -158,7 +188,16 @@ describe("the code that a program loads", () => {
       await db.close();`);
 
     expect(parts).toEqual(["store"]);
-    expect(files).toBeLessThanOrEqual(0.5 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.5 * FORMER_FILES);
+  });
+
+  test("a service with a member loads at most 55 files of the package", async () => {
+    const { bundles } = await loadedBy(`
+      import { embed } from "quorate";
+      const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });
+      await db.close();`);
+
+    expect(bundles).toBeLessThanOrEqual(55);
   });
 
   test("a program with a member and a simulation loads all parts", async () => {
