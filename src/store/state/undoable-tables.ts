@@ -237,7 +237,7 @@ export class Drafts<Value extends object> {
   readonly #table: Table<Value>;
   readonly #copy: (value: Value) => Value;
   /** The records that have changed since they were last saved. `undefined` if a record was deleted. */
-  readonly #drafts = new Map<string, Value | undefined>();
+  #drafts = new Map<string, Value | undefined>();
   readonly #open: { count: number };
 
   /** `open` counts the drafts of all tables. */
@@ -302,12 +302,13 @@ export class Drafts<Value extends object> {
       if (value === undefined) this.#table.delete(key);
       else this.#table.set(key, value);
     }
-    this.#drafts.clear();
+    this.discard();
   }
 
   /** Forgets all changes since the records were last saved. */
   discard(): void {
-    this.#drafts.clear();
+    // After `clear`, V8 would keep all later drafts until a full collection, because the map is in the old generation.
+    this.#drafts = new Map();
   }
 }
 
