@@ -180,9 +180,14 @@ export function decodeResponses(frame: Uint8Array): readonly NodeItem[] {
  * less.
  */
 export function roughSizeOf(value: unknown): number {
+  if (typeof value === "string") return value.length;
   if (typeof value === "number") return 8;
-  if (typeof value === "string" || value instanceof Uint8Array) return value.length;
-  if (typeof value !== "object" || value === null) return 1;
+  return typeof value === "object" && value !== null ? roughSizeOfObject(value) : 1;
+}
+
+/** Estimates the size of an object. V8 does not inline a recursive function, so a single function for all values would take twice as long. */
+function roughSizeOfObject(value: object): number {
+  if (value instanceof Uint8Array) return value.length;
   let size = 1;
   // This runs for each result and each record, and iterators are slower in a recursive function.
   if (Array.isArray(value))
