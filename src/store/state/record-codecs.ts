@@ -8,9 +8,20 @@ import type { VersionedValue } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
-/** Returns the codec of a table whose records are plain data, with the names of their fields. */
-export function plainCodec<Value>(): ValueCodec<Value> {
-  return { encode, decode: (bytes) => detached(decode(bytes) as Value), sizeOf: roughSizeOf };
+/**
+ * Returns the codec of a table whose records are plain data, with the names of their fields. `sizeOf` runs twice for each change, so records that
+ * change with each job have a faster one. It must count all texts and lists that can be long.
+ */
+export function plainCodec<Value>(
+  sizeOf: (value: Value) => number = roughSizeOf,
+): ValueCodec<Value> {
+  return { encode, decode: (bytes) => detached(decode(bytes) as Value), sizeOf };
+}
+
+export function lengthOfAll(texts: readonly (string | undefined)[]): number {
+  let length = 0;
+  for (const text of texts) length += text?.length ?? 0;
+  return length;
 }
 
 /** Leaves out the names of the fields, because a store can have very many keys. */

@@ -13,7 +13,7 @@ import { Deadlines } from "../deadlines.ts";
 import type { Format } from "../format.ts";
 import type { LeaseHolder } from "../leases.ts";
 import type { Moment } from "../moment.ts";
-import { plainCodec } from "../record-codecs.ts";
+import { lengthOfAll, plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import type { Job, Queue } from "./records.ts";
 import { lengthOfFailures } from "./failures.ts";
@@ -29,6 +29,12 @@ const STEPS = 10;
 
 /** A page is full when it has this many jobs or bytes. */
 const PAGE = { jobs: 100, bytes: 64 * 1024 };
+
+/**
+ * The size of a finished job without its texts, as `roughSizeOf` counts it for other records. A higher estimate is costly: the last 10,000
+ * small jobs alone would make a flush due, so that each page is written shortly before it is deleted.
+ */
+const FIXED_BYTES = 90;
 
 /** The outcome of a job that has finished. */
 export interface Ending extends Pick<JobStatus, "result" | "resultProblem" | "error"> {
@@ -66,7 +72,7 @@ interface Head {
 export const pageCodec: ValueCodec<FinishedJob[]> = {
   encode: (jobs) => Buffer.from(JSON.stringify(jobs)),
   decode: (bytes) => JSON.parse(new TextDecoder().decode(bytes)) as FinishedJob[],
-  sizeOf: (jobs) => jobs.reduce((sum, { bytes }) => sum + bytes + 200, 0),
+  sizeOf: (jobs) => jobs.reduce((sum, { bytes }) => sum + bytes + FIXED_BYTES, 0),
 };
 
 export class FinishedJobs {
@@ -80,10 +86,8 @@ export class FinishedJobs {
   constructor(tables: UndoableTables, format: Pick<Format, "version">) {
     this.#format = format;
     this.deadlines = new Deadlines(tables, "finished-deadlines");
-    const copyOfList = (list: List): List => ({ ...list, pages: list.pages.slice() });
-    const copyOfHead = (head: Head): Head => ({ ...head, ids: head.ids.slice() });
-    this.#lists = tables.drafts("finished-lists", plainCodec<List>(), copyOfList);
-    this.#heads = tables.drafts("finished-heads", plainCodec<Head>(), copyOfHead);
+    this.#lists = tables.drafts("finished-lists", plainCodec(sizeOfList), copyOfList);
+    this.#heads = tables.drafts("finished-heads", plainCodec(sizeOfHead), copyOfHead);
     this.#pages = tables.drafts("finished-jobs", pageCodec, (jobs) => jobs.slice());
   }
 
@@ -232,6 +236,22 @@ export class FinishedJobs {
     this.#lists.add(queue, list);
     return list;
   }
+}
+
+function copyOfList(list: List): List {
+  return { ...list, pages: list.pages.slice() };
+}
+
+function copyOfHead(head: Head): Head {
+  return { ...head, ids: head.ids.slice() };
+}
+
+function sizeOfList({ pages }: List): number {
+  return 34 + 8 * pages.length;
+}
+
+function sizeOfHead({ ids }: Head): number {
+  return 18 + lengthOfAll(ids);
 }
 
 function keyOf(queue: string, page: number): string {

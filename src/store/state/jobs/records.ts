@@ -1,6 +1,7 @@
 /** The records of queues, jobs and workers. */
 
 import type { Table } from "../../../raft/interfaces/tables.ts";
+import { roughSizeOf } from "../../../raft/protocol/responses.ts";
 import { PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, FIXED_CAPACITY } from "../../protocol/jobs.ts";
@@ -14,7 +15,7 @@ import type {
   WorkerId,
 } from "../../protocol/jobs.ts";
 import type { LinkedList, Links } from "../linked-records.ts";
-import { plainCodec } from "../record-codecs.ts";
+import { lengthOfAll, plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import { newPace } from "./retries-and-rates.ts";
 import type { Pace } from "./retries-and-rates.ts";
@@ -269,13 +270,37 @@ export class JobRecords {
 
   constructor(tables: UndoableTables) {
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
-    this.jobs = tables.drafts("jobs", plainCodec<Job>());
+    this.jobs = tables.drafts("jobs", plainCodec(sizeOfJob));
     this.successors = tables.drafts("job-successors", plainCodec<Successor>());
-    this.workers = tables.drafts("workers", plainCodec<Worker>(), copyOfWorker);
+    this.workers = tables.drafts("workers", plainCodec(sizeOfWorker), copyOfWorker);
     this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
     this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
     this.deadGroups = tables.table("dead-letter-groups", plainCodec());
   }
+}
+
+function sizeOfJob(job: Job): number {
+  const { queue, id, data, key, group, nonce, progress, report, error, stack, previous, next } =
+    job;
+  const texts = [
+    queue,
+    id,
+    data,
+    key,
+    group,
+    nonce,
+    progress,
+    report,
+    error,
+    stack,
+    previous,
+    next,
+  ];
+  return 100 + lengthOfAll(texts) + roughSizeOf(job.saga) + roughSizeOf(job.failures);
+}
+
+function sizeOfWorker({ queue, heldBy, jobs, aborted }: Worker): number {
+  return 30 + lengthOfAll([queue, heldBy]) + lengthOfAll(jobs) + 8 * (jobs.length + aborted.length);
 }
 
 function copyOfQueue(queue: Queue): Queue {
