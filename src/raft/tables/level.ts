@@ -137,7 +137,7 @@ export class LevelTableStore implements TableStore {
     const database = this.#database;
     const batch = this.#spare ?? (database.batch() as unknown as NativeBatch);
     this.#spare = undefined;
-    let [bytes, sliceEnd] = [0, SLICE_BYTES];
+    let bytes = 0;
     try {
       if (this.#isNew) await rm(join(this.#path, OLD_DATABASE), { recursive: true, force: true });
       this.#isNew = false;
@@ -145,8 +145,8 @@ export class LevelTableStore implements TableStore {
         if (value === undefined) batch._del(key);
         else batch._put(key, value);
         bytes += CHANGE_BYTES + (value?.length ?? 0);
-        if (bytes < sliceEnd) continue;
-        sliceEnd = bytes + SLICE_BYTES;
+        if (bytes < SLICE_BYTES) continue;
+        bytes = 0;
         await new Promise<void>((resolve) => systemClock.defer(resolve));
       }
       // The native code does not check this.

@@ -20,7 +20,7 @@ const DEFAULT_BYTES = 1000 * MIB;
 /** Half of V8's default. */
 const YOUNG_MIB = 24;
 
-/** The default is never above the limit of this thread, which Node derives from the memory of the container. */
+/** The default is lower if this thread has a lower limit, which Node derives from the memory of the container. */
 export function heapLimits(maxHeapBytes: number | undefined): HeapLimits {
   const bytes = maxHeapBytes ?? Math.min(DEFAULT_BYTES, getHeapStatistics().heap_size_limit);
   return { maxOldGenerationSizeMb: Math.ceil(bytes / MIB), maxYoungGenerationSizeMb: YOUNG_MIB };
