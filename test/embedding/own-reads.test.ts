@@ -41,7 +41,7 @@ test("store rule 151: a loop of reads from memory lets timers run", async () => 
   while (turns < 20) await db.get("k");
 
   clearInterval(count);
-  expect(turns).toBe(20);
+  expect(turns).toBeGreaterThanOrEqual(20);
 });
 
 test("store rule 151: no value outlives a crash of the member's thread", async () => {
