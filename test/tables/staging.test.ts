@@ -161,6 +161,25 @@ test("store rule 115: after a crash at any batch, the tables have the whole stat
   await fc.assert(property, { numRuns: 12 });
 });
 
+test("store rule 115: after a flush has failed to move its staged changes, no later change joins them", async () => {
+  const disk = new TestDisk();
+  const { all, tables } = Member.on(disk);
+  await all.durable?.open("log");
+  tables.left.set("a", 1);
+  await all.memory?.spill();
+  disk.onStep = (step) => assert(step !== "read", "EIO");
+
+  const flush = all.durable?.flush(1);
+  tables.left.set("a", 2);
+  const outcomes = await Promise.allSettled([flush, all.memory?.spill()]);
+  await all.durable?.close();
+
+  disk.onStep = () => undefined;
+  const next = Member.on(disk);
+  expect([await next.all.durable?.open("log"), next.tables.left.get("a")]).toEqual([1, 1]);
+  expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+});
+
 test("store rule 115: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
   const tables = durableTables(new TestDisk().store(), systemClock, 1000);
   const table = tables.table("sized", { ...numberCodec, sizeOf: (size) => size });

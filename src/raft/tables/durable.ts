@@ -106,8 +106,9 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #number = 0;
   /** The generation that is being read. After a restore it is newer than that in `#meta`, until the next flush. */
   #generation = 0;
-  /** The last flush, and the removal of other generations. They never reject. */
+  /** The last flush. If it has failed, the stage may still count as complete, so no change may be staged or restored. */
   #flushing: Promise<void> = Promise.resolve();
+  /** The removal of other generations. It never rejects. */
   #clearing: Promise<void> = Promise.resolve();
   /** Set when damaged data was read. */
   #damage: RaftError | undefined;
@@ -186,9 +187,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   flush(index: LogIndex): Promise<void> {
-    const flush = this.#flush(index);
-    this.#flushing = flush.catch(() => undefined);
-    return flush;
+    return (this.#flushing = this.#flush(index));
   }
 
   snapshot(): AsyncIterable<Uint8Array> {
@@ -246,7 +245,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   async close(): Promise<void> {
-    await this.#flushing;
+    await this.#flushing.catch(() => undefined);
     await this.#writing.catch(() => undefined);
     if (this.#damage !== undefined) await this.#markDamage();
     await this.#store.close();
