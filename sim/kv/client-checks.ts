@@ -42,7 +42,8 @@ export class ClientChecks {
     const { index, outcome, type } = operation;
     const { acknowledged: floor = 0, committed = 0 } = this.#atStart.get(operation.id) ?? {};
     this.#atStart.delete(operation.id);
-    if (operation.ownRead !== undefined)
+    // Until a new cluster has committed an entry, a service can still hold a read lease of the one that it replaces.
+    if (operation.ownRead !== undefined && committed > 0)
       this.#checkOwnRead(operation, operation.ownRead, committed);
     if (outcome === "rejected") return this.#onRejected(operation);
     const total = operation.step?.total ?? 0;
