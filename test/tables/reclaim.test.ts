@@ -91,6 +91,24 @@ test("a long read does not make a compaction double the files, and the space ret
   expect(await usedMib()).toBeLessThan(13);
 });
 
+test.each(["usual", "thorough"] as const)(
+  "the files that a read has kept during a compaction are removed after it, with the effort %s",
+  async (effort) => {
+    const { table, durable, usedMib } = await filled(64);
+    const reading = table.range();
+    await reading.next();
+    await durable.discard?.();
+    const during = await usedMib();
+    await reading.return?.();
+
+    await durable.reclaim?.(effort);
+    await durable.reclaim?.(effort);
+
+    expect(during).toBeGreaterThan(8);
+    expect(await usedMib()).toBeLessThan(2);
+  },
+);
+
 test("a discarded state takes no space, and counts as missing at the next start", async () => {
   const { folder, durable, keys, usedMib } = await filled(64);
 

@@ -7,6 +7,7 @@
  * because a compaction needs room for its result.
  */
 
+import { readdir } from "node:fs/promises";
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
 import { iteratorOf } from "./level-database.ts";
@@ -53,6 +54,8 @@ export class Garbage {
   #probes = { endedAt: 0, durationMs: 0 };
   /** The slices that the current sweep has not compacted yet. */
   #unswept: Slice[] = [];
+  /** The files that were in the folder at the end of the last collection, but not a part of the database. */
+  #unlisted = new Set<string>();
   /** The open iterators. */
   readonly #readers = new Set<object>();
   #running: Promise<unknown> = Promise.resolve();
@@ -84,6 +87,7 @@ export class Garbage {
       if (systemClock.now() >= endedAt + PAUSE_FACTORS[effort] * durationMs)
         await this.#compactWorst();
       if (effort === "thorough") await this.#sweep();
+      if (!this.#isClosed) await this.#removeLeftovers();
     });
     this.#running = collecting.catch(() => undefined);
     return collecting;
@@ -145,6 +149,23 @@ export class Garbage {
       if (systemClock.now() > deadline || !(await this.#compact(slice))) return;
       this.#unswept.pop();
     }
+  }
+
+  /**
+   * LevelDB removes a file only at the end of a compaction, and keeps it if a read uses it at that moment. On a full disk, there may never
+   * be another compaction. A file must be unlisted twice, because it could be the output of a compaction that is running.
+   */
+  async #removeLeftovers(): Promise<void> {
+    // `checkFiles` reports a folder that is gone.
+    const names = await readdir(this.#database.location).catch(() => []);
+    const files = this.#database.getProperty("leveldb.sstables");
+    const listed = new Set(files.match(/^ \d+(?=:)/gm)?.map(Number));
+    const unlisted = names.filter(
+      (name) => name.endsWith(".ldb") && !listed.has(parseInt(name, 10)),
+    );
+    const isLeft = unlisted.some((name) => this.#unlisted.has(name));
+    this.#unlisted = new Set(unlisted);
+    if (isLeft && (await this.#awaitReaders())) await this.#database.compactRange(END, END, BINARY);
   }
 
   /** The list of files is a text for people. If a key in it is misread, only the slices are different. */
