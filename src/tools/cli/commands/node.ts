@@ -126,8 +126,7 @@ function reload({ member, readCredentials }: NodeSettings, transport: TcpTranspo
 /** These settings apply to the whole process, so a member in the process of a service must not make them. */
 function saveMemory(): void {
   returnFreedMemory();
-  // By default, V8 lets the heap grow to four times its live size between two full collections. Only those free the written batches
-  // of LevelDB, of whose size V8 knows nothing.
+  // By default, V8 lets the heap grow to four times its live size between two full collections.
   setFlagsFromString("--heap-growing-percent=25");
 }
 
