@@ -134,7 +134,7 @@ const HOARDER = {
       machines: new URL("./hoard.js", import.meta.url),
       maxHeapBytes: 64 * 2 ** 20,
       commandTimeoutMs: 10_000,
-      logger: { info() {}, warn() {}, error },
+      logger: { info() {}, warn: console.log, error },
     });
     await db.put("key", "kept");
     while (!isFull) await db.use(hoard).grow();
@@ -143,13 +143,16 @@ const HOARDER = {
 };
 
 test.each([
-  [[], "64 MiB: raise the option maxHeapBytes of embed"],
+  [[], "raise the option maxHeapBytes of embed, which is 64 MiB"],
   [["--max-old-space-size=100"], "raise Node's flag --max-old-space-size=100"],
 ])(
-  "a member with a full heap names the setting, and starts again with its data: %j (embedding rule 29)",
+  "a member names the setting before and when its heap is full, and starts again with its data: %j (embedding rule 29)",
   async (flags, advice) => {
-    const [reason, value] = (await run(HOARDER, ...flags, "main.js")).split("\n");
+    const lines = (await run(HOARDER, ...flags, "main.js")).split("\n");
 
+    const [warning, reason, value] = lines.filter((line) => /heap|kept/.test(line));
+    expect(warning).toContain("more than half of its heap");
+    expect(warning).toContain(advice);
     expect(reason).toMatch(/^starts again .* has reached the limit of its heap/);
     expect(reason).toContain(advice);
     expect(value).toBe("kept");

@@ -1,7 +1,10 @@
 /** The limits for the heap of a member's thread. They save memory without a setting for the whole process. */
 
+import { constants, PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics } from "node:v8";
-import { codeOf } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import { warningEvery } from "../../raft/util/logging.ts";
 
 /** The `resourceLimits` of a thread, in MiB. */
 interface HeapLimits {
@@ -20,18 +23,36 @@ const DEFAULT_BYTES = 1000 * MIB;
 /** Half of V8's default. */
 const YOUNG_MIB = 24;
 
+/** Minimum time between two warnings in milliseconds. */
+const WARNING_MS = 60_000;
+
 /** The default is lower if this thread has a lower limit, which Node derives from the memory of the container. */
 export function heapLimits(maxHeapBytes: number | undefined): HeapLimits {
   const bytes = maxHeapBytes ?? Math.min(DEFAULT_BYTES, getHeapStatistics().heap_size_limit);
   return { maxOldGenerationSizeMb: Math.ceil(bytes / MIB), maxYoungGenerationSizeMb: YOUNG_MIB };
 }
 
-/** Returns the end of a sentence about a thread, if it has ended with this error because its heap was full. */
-export function fullHeapIn(error: unknown, limits: HeapLimits): string | undefined {
-  if (codeOf(error) !== "ERR_WORKER_OUT_OF_MEMORY") return undefined;
+/** Returns how to get a larger heap. The thread cannot tell, because it may not have the flags of the process. */
+export function heapAdvice({ maxOldGenerationSizeMb }: HeapLimits): string {
   const flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
   const flag = flags.match(/--max[-_]old[-_]space[-_]size\S*/g)?.at(-1);
   return flag === undefined
-    ? `has reached the limit of its heap, ${limits.maxOldGenerationSizeMb} MiB: raise the option maxHeapBytes of embed`
-    : `has reached the limit of its heap: raise Node's flag ${flag}, which overrides the option maxHeapBytes of embed`;
+    ? `raise the option maxHeapBytes of embed, which is ${maxOldGenerationSizeMb} MiB`
+    : `raise Node's flag ${flag}, which overrides the option maxHeapBytes of embed`;
+}
+
+/**
+ * Warns if a full collection leaves more than half of this thread's heap in use. A message at the limit can come too late: Node ends the
+ * whole process if a large allocation fails, for example when a `Map` doubles its size.
+ */
+export function watchHeap(logger: Logger, advice: string): void {
+  const warn = warningEvery(WARNING_MS, { logger, clock: systemClock });
+  new PerformanceObserver((list) => {
+    const entries = list.getEntries() as { detail?: { kind: number } }[];
+    if (!entries.some(({ detail }) => detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR)) return;
+    const { used_heap_size: bytes, heap_size_limit: limit } = getHeapStatistics();
+    if (bytes <= (limit - YOUNG_MIB * MIB) / 2) return;
+    const text = `the member's thread uses ${Math.round(bytes / MIB)} MiB, more than half of its heap, and a full heap can end the process`;
+    warn(`${text}: ${advice}`, "heap");
+  }).observe({ type: "gc" });
 }

@@ -76,9 +76,9 @@ export interface EmbedOptions
   /** Whether the member runs in a worker thread, where a blocked event loop of the service does not disturb it. Default `true`. */
   readonly thread?: boolean | undefined;
   /**
-   * Limit in bytes for the heap of the member's thread, at least 64 MiB. With a higher limit, V8 collects garbage later. A member that reaches
-   * it fails with `RAFT_INTERNAL` and starts again. But Node can end the whole process if one large allocation exceeds the limit. Node's flag
-   * `--max-old-space-size` overrides it. Default: 1000 MiB, or the limit of the calling thread if that is lower.
+   * Limit in bytes for the heap of the member's thread, at least 64 MiB. With a higher limit, V8 collects garbage later. A member warns when it
+   * uses half of it. At the limit, it fails with `RAFT_INTERNAL` and starts again. But Node can end the whole process if one large allocation exceeds
+   * the limit. Node's flag `--max-old-space-size` overrides it. Default: 1000 MiB, or the limit of the calling thread if that is lower.
    */
   readonly maxHeapBytes?: number | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */

@@ -5,14 +5,14 @@ import { createRequire } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
-import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { onAbort } from "../../raft/util/scope.ts";
-import { fullHeapIn, heapLimits } from "./heap.ts";
+import { heapAdvice, heapLimits } from "./heap.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 import { flagsOfProcess } from "./preloads.ts";
@@ -27,6 +27,8 @@ export interface ThreadData {
   readonly entry: string;
   /** URL of the API of tsx, if the thread must register it. */
   readonly tsx: string | undefined;
+  /** Says how to get a larger heap. */
+  readonly advice: string;
 }
 
 /** A message to the thread. After `"read"`, the thread may send more reports. It closes `done` to confirm that it uses the new credentials. */
@@ -56,8 +58,9 @@ export async function serveInThread(
   const entry = entryOfThread();
   const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
   const { port1: port, port2 } = new MessageChannel();
-  const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx: tsxFor(modules) };
   const resourceLimits = heapLimits(settings.maxHeapBytes);
+  const [tsx, advice] = [tsxFor(modules), heapAdvice(resourceLimits)];
+  const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx, advice };
   const thread = newThread(BOOTSTRAP, {
     eval: true,
     workerData: data,
@@ -80,7 +83,10 @@ export async function serveInThread(
   port.on("message", onReports);
   thread.on("error", (cause: unknown) => {
     const code = isRaftError(cause, "RAFT_INVALID_OPTION") ? cause.code : "RAFT_INTERNAL";
-    const text = fullHeapIn(cause, resourceLimits) ?? `has crashed: ${messageOf(cause)}`;
+    const text =
+      codeOf(cause) === "ERR_WORKER_OUT_OF_MEMORY"
+        ? `has reached the limit of its heap: ${advice}`
+        : `has crashed: ${messageOf(cause)}`;
     failure ??= new RaftError(code, `the member's thread ${text}`, { cause });
   });
   const ignore = onAbort(service.signal, () => {

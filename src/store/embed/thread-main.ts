@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
+import { watchHeap } from "./heap.ts";
 import { serve } from "./serve.ts";
 import type { Renew } from "./serve.ts";
 import type { Order, Report, ThreadData } from "./start-thread.ts";
@@ -12,7 +13,7 @@ import type { Order, Report, ThreadData } from "./start-thread.ts";
 const MAX_LINES = 1000;
 const MAX_NOTES = 100;
 
-const { quorateMember: settings, port } = workerData as ThreadData;
+const { quorateMember: settings, port, advice } = workerData as ThreadData;
 const stopping = new AbortController();
 const lines: Report[] = [];
 const notes: Report[] = [];
@@ -38,6 +39,13 @@ function log(level: keyof Logger, text: string): void {
   send();
 }
 
+const logger: Logger = {
+  info: (text) => log("info", text),
+  warn: (text) => log("warn", text),
+  error: (text) => log("error", text),
+};
+watchHeap(logger, advice);
+
 port.on("message", (order: Order) => {
   if (order === "stop") return stopping.abort();
   if (order !== "read") {
@@ -58,11 +66,7 @@ process.on("unhandledRejection", (error) => {
 try {
   await serve(settings, {
     signal: stopping.signal,
-    logger: {
-      info: (text) => log("info", text),
-      warn: (text) => log("warn", text),
-      error: (text) => log("error", text),
-    },
+    logger,
     onRenewable: (given) => (renew = given),
     onNote: (note) => {
       hasStarted = true;
