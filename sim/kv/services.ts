@@ -23,6 +23,7 @@ import type { KvOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */
 const MAX_KEYS = 12;
+const QUIET_KEYS = 4;
 
 /** Some boards are so small that keys share their marks. */
 const BOARD_WORDS = [8, 512, 512];
@@ -71,7 +72,7 @@ export class Services {
   onWritten(key: string, ttlMs?: number): void {
     this.#keys = [...this.#keys.filter((each) => each !== key), key].slice(-MAX_KEYS);
     for (const service of this.#services.values())
-      for (const delayMs of ttlMs === undefined ? [0] : [0, ttlMs + 150])
+      for (const delayMs of ttlMs === undefined ? [0] : [0, ttlMs / 2, ttlMs + 10, ttlMs + 150])
         service.clock.setTimer(delayMs, () => this.#get(service, key));
   }
 
@@ -112,8 +113,26 @@ export class Services {
     const { nowUs } = this.#world.scheduler;
     if (rng.chance(3000)) service.restsUntilUs = nowUs + 1000 * rng.between(500, 2000);
     if (rng.chance(10_000)) service.actor.gateUs = nowUs + 1000 * rng.between(10, 400);
-    if (rng.chance(150_000)) this.#look(service);
+    if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
+    else if (rng.chance(200_000)) this.#useQuietKey(service, rng);
+    else if (rng.chance(150_000)) this.#look(service);
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
+  }
+
+  /** The keys of the workload rarely expire, because they are written again before. */
+  #writeBriefKey({ kv }: Service, ttlMs: number): void {
+    const key = `_brief/${(this.#lastId += 1)}`;
+    kv.put(key, 0, { ttlMs }).then(
+      () => this.onWritten(key, ttlMs),
+      () => undefined,
+    );
+  }
+
+  /** Such a key is rarely written. So a member that was away can get its last change with a snapshot. */
+  #useQuietKey(service: Service, rng: Rng): void {
+    const key = `_quiet/${rng.between(1, QUIET_KEYS)}`;
+    if (rng.chance(100_000)) service.kv.put(key, 0).catch(() => undefined);
+    else this.#get(service, key);
   }
 
   #get(service: Service, key: string): void {
