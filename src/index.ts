@@ -36,6 +36,7 @@ export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
 export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";
 export type {
   IncrementOptions,
+  KvExpire,
   KvIncrement,
   KvRange,
   KvTransactionResult,
@@ -66,6 +67,7 @@ export type {
   TableWatchOptions,
   TableWrites,
 } from "./store/client/table.ts";
+export type { JobWrites } from "./store/client/jobs/job-writes.ts";
 export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
 export type { KvEvent, WatchOptions } from "./store/client/watch.ts";
 export { connect, embed } from "./store/embed/embed.ts";

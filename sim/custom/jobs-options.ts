@@ -4,7 +4,7 @@ import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type { KvClient } from "../../src/store/client/client.ts";
 import type { KvJob } from "../../src/store/client/jobs/attempt.ts";
 import type { KvDeadLetter } from "../../src/store/client/jobs/queue.ts";
-import type { TransactionWrites } from "../../src/store/client/transactions.ts";
+import type { JobWrites } from "../../src/store/client/jobs/job-writes.ts";
 import type { Machine, TableDefinition } from "../../src/store/protocol/machines.ts";
 import type { KvValue } from "../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
@@ -54,7 +54,7 @@ export interface SimulatedProcess<Model = undefined> {
 
 /** A handler, as for `KvQueue.work`. It is declared as a method, so that the type of its data can be any. */
 export type SimulatedHandler<Model = undefined> = {
-  handle(job: KvJob, tx: TransactionWrites, process: SimulatedProcess<Model>): unknown;
+  handle(job: KvJob, tx: JobWrites, process: SimulatedProcess<Model>): unknown;
 }["handle"];
 
 /** The argument of `invariant`. */

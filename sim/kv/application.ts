@@ -15,6 +15,7 @@ import { withDeliveries } from "./claim-checks.ts";
 import type { KvOperation } from "./operation.ts";
 import { steadyClocksOf } from "./wall-clocks.ts";
 import { KvWorkload } from "./workload.ts";
+import { tally } from "./tally.ts";
 
 export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
 
@@ -38,7 +39,7 @@ export function kvApplicationOf(
           ? memoryTables()
           : durableTables(store, clock, stateOnDisk?.maxChangedBytes);
       const { machines = [], runCommands } = ledgerOptions(slot, clock);
-      const options = { clock, tables, machines: [...machines, NOTES], runCommands };
+      const options = { clock, tables, machines: [...machines, NOTES, tally], runCommands };
       const member = storeOfBuild(formatVersionOf(slot), options);
       return withDeliveries({
         ...member,

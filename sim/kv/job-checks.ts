@@ -15,7 +15,8 @@ import { Bookings, QUEUE } from "./process.ts";
 import type { JobData } from "./process.ts";
 import type { NaiveJob } from "./naive-jobs.ts";
 import { checkReminders, isReminder } from "./reminders.ts";
-import { counterOf, orderOf } from "./worker-program.ts";
+import { counterOf, endsWithCommand, orderOf } from "./worker-program.ts";
+import { markOf } from "./tally.ts";
 
 interface AddedJob extends JobData {
   readonly id: string;
@@ -66,7 +67,8 @@ export class JobChecks {
     }
   }
 
-  #checkEnd({ id, isSaga }: AddedJob, bookings: Bookings): void {
+  #checkEnd(job: AddedJob, bookings: Bookings): void {
+    const { id, isSaga } = job;
     const found = this.#find(id);
     if (found !== undefined && found.state !== "dead")
       return this.#report("L13", `at rest, the job ${id} has not ended: it is ${found.state}`);
@@ -75,6 +77,9 @@ export class JobChecks {
     const ends = count + (found === undefined ? 0 : 1) + (isUndone ? 1 : 0);
     if (ends !== 1)
       return this.#report("S36", `the job ${id} was done ${count} times, but has ${ends} ends`);
+    const marks = Number(this.#valueOf(markOf(id)) ?? 0);
+    if (endsWithCommand(id, job) && marks !== count)
+      return this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
     // A dead letter has undone only some of the steps.
     const booked = bookings.countOf(id);
     if (!isSaga || found !== undefined || booked === (isUndone ? 0 : Bookings.steps.length)) return;

@@ -50,6 +50,16 @@ const KINDS = [
   "job",
 ] as const;
 
+const OPERATIONS = [
+  "get",
+  "put",
+  "put",
+  "delete",
+  "compare-and-set",
+  "increment",
+  "expire",
+] as const;
+
 const JOB_COMMANDS = [
   "add",
   "add",
@@ -144,8 +154,11 @@ function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
     {},
     { ttlMs: rng.pick([1, 100, MAX_TTL_MS]) },
     { lease: { id: lease } },
+    { keepTtl: true, ttlMs: rng.pick([undefined, MAX_TTL_MS]) },
   ]);
-  switch (rng.pick(["get", "put", "put", "delete", "compare-and-set", "increment"] as const)) {
+  switch (rng.pick(OPERATIONS)) {
+    case "expire":
+      return { type: "expire", key, ttlMs: rng.pick([1, 100, MAX_TTL_MS]) };
     case "get":
       return { type: "get", key };
     case "put":

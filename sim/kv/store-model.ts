@@ -11,8 +11,9 @@ import { readOf } from "../../src/store/protocol/machine-calls.ts";
 import type { CallResult } from "../../src/store/protocol/machine-calls.ts";
 import type {
   KvOperationResult,
-  TransactionResult,
+  Lifetime,
   OperationResult,
+  TransactionResult,
   VersionedValue,
 } from "../../src/store/protocol/results.ts";
 import type {
@@ -134,8 +135,10 @@ export class StoreModel {
   }
 
   #executeIfAllowed(command: KvCommand, moment: Moment): KvResult {
-    if (command.type !== "finish" && this.#givesForeignLease(command)) return { status: "foreign" };
-    const lease = "lease" in command ? command.lease : undefined;
+    const job = command.type === "effects" ? command.job : undefined;
+    const endsJobs = command.type === "finish" || job !== undefined;
+    if (!endsJobs && this.#givesForeignLease(command)) return { status: "foreign" };
+    const lease = "lease" in command ? command.lease : job?.lease;
     if (typeof lease !== "number" || !this.#isForeign(lease)) return this.#execute(command, moment);
     if (this.#sender?.isOperator === false) return { status: "foreign" };
     const result = this.#execute(command, moment);
@@ -179,6 +182,7 @@ export class StoreModel {
       case "transaction":
         return this.#transaction(command, moment);
       case "call":
+      case "finish-call":
         return { status: "again" };
       case "effects":
         return this.#effects(command, moment);
@@ -206,6 +210,7 @@ export class StoreModel {
       case "append":
       case "increment":
       case "compare-and-set":
+      case "expire":
       case "enqueue":
       case "publish":
         return this.#operate(command, moment);
@@ -342,10 +347,16 @@ export class StoreModel {
     return { status: "conflict", failedAt, current: before[failedAt], results };
   }
 
-  #effects({ reads, operations, outcome }: KvCommand<"effects">, moment: Moment): CallResult {
+  #effects(command: KvCommand<"effects">, moment: Moment): CallResult | EndResult {
+    const { reads, operations, outcome, job } = command;
     for (const read of reads) {
       const current = readOf(read.key, this.at(read.key, moment.index)?.value);
       if (!deepEqual(read, current)) return { status: "again" };
+    }
+    if (job?.end.type === "done") return this.#end(job, { ...job.end, operations }, moment);
+    if (job?.end.type === "failed") {
+      const { status } = this.#end(job, job.end, moment);
+      return status === "ok" ? { status: "refused", reason: job.end.reason } : { status: "lost" };
     }
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];
@@ -387,7 +398,12 @@ export class StoreModel {
     const { key } = operation;
     const before = this.at(key, index);
     const { status, value } = outcomeOf(operation, before);
-    if (status !== "ok" || operation.type === "get") return { status, previous: before };
+    if (status !== "ok") return { status, previous: before };
+    if (operation.type === "get") return { status, previous: before, ...this.#restOf(key, time) };
+    if (operation.type === "expire") {
+      if (before !== undefined) this.#endAfter(key, time + operation.ttlMs);
+      return { ...OK, ...this.#restOf(key, time) };
+    }
     if (
       "lease" in operation &&
       operation.lease !== undefined &&
@@ -395,16 +411,30 @@ export class StoreModel {
     )
       return LOST;
     this.#write(key, { index, value });
-    const isKept = before !== undefined && ["append", "increment"].includes(operation.type);
+    const keeps = ["append", "increment"].includes(operation.type);
+    const isKept =
+      before !== undefined &&
+      value !== undefined &&
+      (keeps || ("keepTtl" in operation && operation.keepTtl === true));
     if (!isKept) this.ends.delete(key);
-    if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined) {
-      const last = time + operation.ttlMs;
-      this.ends.set(key, { time: last, wallTime: this.origin + last });
-    }
+    if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined)
+      this.#endAfter(key, time + operation.ttlMs);
     if ("lease" in operation && operation.lease !== undefined)
       this.ends.set(key, { lease: operation.lease.id });
-    const isTold = operation.type === "increment" || operation.previous === true;
-    return isTold ? { status, previous: before } : OK;
+    if (operation.type === "increment")
+      return { status, previous: before, ...this.#restOf(key, time) };
+    return operation.previous === true ? { status, previous: before } : OK;
+  }
+
+  #endAfter(key: string, last: number): void {
+    this.ends.set(key, { time: last, wallTime: this.origin + last });
+  }
+
+  #restOf(key: string, time: number): Lifetime {
+    const end = this.ends.get(key);
+    if (end === undefined || "lease" in end || this.formatVersion === 1) return {};
+    const rests = [end.time - time, (end.wallTime ?? NaN) - this.origin - time];
+    return { expiresInMs: Math.max(1, Math.min(...rests.filter((rest) => !Number.isNaN(rest)))) };
   }
 
   #removeEnded({ index, time }: Moment): void {
@@ -439,6 +469,7 @@ function outcomeOf(
 ): Pick<KvOperationResult, "status"> & Pick<Version, "value"> {
   switch (operation.type) {
     case "get":
+    case "expire":
       return { status: "ok", value: before?.value };
     case "put":
       return { status: "ok", value: operation.value };

@@ -14,6 +14,7 @@ import { isReminder, redriveReminders, remind, reminderHandler } from "./reminde
 import { periodOf } from "./schedule-checks.ts";
 import { workStubbornly } from "./stubborn-program.ts";
 import { pause } from "../../src/raft/util/scope.ts";
+import { tally, TOTAL_KEY } from "./tally.ts";
 
 /** Time limit of each call in milliseconds. */
 const CALL_MS = 2000;
@@ -38,6 +39,11 @@ export function counterOf(id: string): string {
 /** The text at this key has the ids of all jobs with the same key that were done, in this order. */
 export function orderOf(key: string): string {
   return `order/${key}`;
+}
+
+/** About every second job that is no saga ends with a command. */
+export function endsWithCommand(id: string, { isSaga }: JobData): boolean {
+  return !isSaga && id.charCodeAt(id.length - 1) % 2 === 0;
 }
 
 /** Adds jobs, and runs a worker for a while. */
@@ -195,6 +201,8 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
     tx.increment(counterOf(id));
     if (data.key !== undefined) tx.append(orderOf(data.key), `${id};`);
     if (data.isSaga) return runSteps(job, tx);
+    if (endsWithCommand(id, data)) tx.use(tally).mark(id, rng.chance(150_000));
+    else tx.increment(TOTAL_KEY);
     await pass(job);
     if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
     if (rng.chance(100_000)) return job.retryAfter(rng.below(200));

@@ -126,6 +126,9 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   // Version 1 is not the next one, so each later build must refuse this command, too.
   await propose({ type: "format", version: 1 });
   await propose({ type: "get", key: "json" });
+  await propose({ type: "put", key: "short", value: 1, ttlMs: DAY_MS, keepTtl: true });
+  await propose({ type: "expire", key: "short", ttlMs: 2 * DAY_MS });
+  await propose({ type: "delete", key: "short" });
   await propose({ type: "call", machine: "seats", name: "reserve", arguments: [], id: "call" });
 
   const revoked = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
@@ -142,6 +145,12 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "attendance", workers: [{ ...worker, awayAfter: 2 }] });
   await propose({ type: "report", ...worker, reports: [{ claim: 1, report: "50" }] });
   await propose({ type: "report-stacks", ...worker, reports: [{ claim: 1, report: "at main" }] });
+  // The worker does not have this claim.
+  const end = { type: "done", claim: 9, operations: [] } as const;
+  const call = { machine: "seats", name: "reserve", arguments: [], id: "call" };
+  await propose({ type: "finish-call", ...worker, end, ...call });
+  const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
+  await propose({ type: "effects", ...effects, job: { ...worker, end } });
   await propose({ type: "cancel-job", queue, id: "aborted" });
   await propose({ type: "renew-lease", lease, lowestRequest: 3 });
 

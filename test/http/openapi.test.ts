@@ -98,6 +98,9 @@ test("real requests and answers of all calls match the document", async () => {
   await call("keys/get", { key: "a", consistency: "local" });
   await call("keys/increment", { key: "a" });
   await call("keys/increment", { key: "n", by: 2 });
+  await call("keys/expire", { key: "n", ttlMs: 60_000 });
+  await call("keys/put", { key: "n", value: 2, keepTtl: true });
+  expect(await call("keys/get", { key: "n" })).toHaveProperty("expiresInMs");
   await call("keys/range", { start: "a", limit: 5, reverse: true });
   await call("keys/compare-and-set", { key: "n", expected: { type: "absent" }, value: null });
   await call("keys/compare-and-set", { key: "n", expected: { type: "value", value: 2 } });

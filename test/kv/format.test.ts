@@ -20,6 +20,7 @@ import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { seededRandom } from "../support/random.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { TestDisk } from "../tables/support.ts";
+import { defineMachine } from "../../src/store/protocol/machines.ts";
 
 const IDS = ["n1", "n2", "n3"];
 
@@ -145,6 +146,32 @@ const REFUSAL = {
     "the store has format version 2, and this version of quorate supports only 1: start",
   ) as string,
 };
+
+test("store rules 160 to 163: before format version 2, each new call about lifetimes and jobs says why it is rejected", async () => {
+  const cluster = await Builds.start(1);
+  const { client } = cluster;
+  const queue = client.queue("queue");
+  const machine = defineMachine("machine", { commands: { run: () => undefined } });
+  const message: unknown = expect.stringContaining("needs a higher format version");
+  await cluster.settle(client.put("key", 1, { ttlMs: 3_600_000, keepTtl: false }));
+  void queue.work((job, tx) =>
+    job.data === "call" ? tx.use(machine).run() : tx.put("key", 2, { keepTtl: true }),
+  );
+
+  for (const call of [() => client.expire("key", 1), () => client.put("key", 2, { keepTtl: true })])
+    await expect(cluster.settle<unknown>(call())).rejects.toMatchObject({
+      code: "RAFT_FORMAT_VERSION",
+      outcome: "rejected",
+      message,
+    });
+  for (const data of ["call", "put"]) {
+    const { id } = await cluster.settle(queue.enqueue(data, { maxAttempts: 1 }));
+    await expect(cluster.settle(queue.result(id))).rejects.toMatchObject({ message });
+  }
+
+  const read = await cluster.settle(client.get("key"));
+  expect([read.value, read.expiresInMs]).toEqual([1, undefined]);
+});
 
 test("the format version rises one step at a time, and other steps are invalid commands", async () => {
   const machine = new KvMachine(memoryTables(), { formatVersion: 3 });

@@ -43,6 +43,9 @@ const shop: Caller = { name: "shop", role: "application" };
 const blog: Caller = { name: "blog", role: "application" };
 const ann: Caller = { name: "ann", role: "operator" };
 
+/** `commandsWithLease` calls this machine. */
+const simplest = defineMachine("k", { commands: { k: () => undefined } });
+
 const counter = defineMachine("counter", {
   tables: { counts: table<number>() },
   commands: { set: ({ counts }, count: number) => counts.set("k", count) },
@@ -69,7 +72,7 @@ class World {
   async restart(): Promise<void> {
     const { clock } = this;
     if (this.#node !== undefined) await clock.settle(this.#node.stop());
-    const store = storeOfBuild(this.#formatVersion, { clock, machines: [counter] });
+    const store = storeOfBuild(this.#formatVersion, { clock, machines: [counter, simplest] });
     const record = (line: string): void => void this.log.push(line);
     const starting = RaftNode.start({
       id: "n1",
@@ -176,7 +179,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
-  ...all(STORE, "configure-capacity", "report-stacks"),
+  ...all(STORE, "configure-capacity", "report-stacks", "expire", "finish-call"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects"),
@@ -346,9 +349,10 @@ describe("the lease of an application", () => {
 
           // The job fails instead. In format version 1, its worker reports that.
           const ofJob = version === 1 ? "RAFT_INVALID_COMMAND" : "finished";
-          const isUnknown = version === 1 && command.type === "report-stacks";
-          const refusal = isUnknown ? "invalid-command" : "RAFT_FORBIDDEN";
-          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : refusal);
+          const isNew = command.type === "report-stacks" || place === "finish-call.lease";
+          const refusal = version === 1 && isNew ? "invalid-command" : "RAFT_FORBIDDEN";
+          const ofCall = version > 1 && place.startsWith("finish-call.end") ? "refused" : refusal;
+          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : ofCall);
           expect(await leases(), place).toEqual(before);
         }
       },
@@ -357,6 +361,7 @@ describe("the lease of an application", () => {
     test("store rule 122: an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
         if (!place.endsWith(".id") || place.startsWith("effects")) continue;
+        if (version === 1 && place.startsWith("finish-call")) continue;
         const { world, leases, own } = await start(shop, blog);
 
         await world.command(blog, commandsWithLease(own, own).get(place) as KvCommand);

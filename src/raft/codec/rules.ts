@@ -5,7 +5,15 @@
  */
 
 import { messageOf } from "../errors.ts";
-import { anything, format, integer, isObject, must, NO_PROBLEMS } from "../util/check-options.ts";
+import {
+  anything,
+  format,
+  integer,
+  isObject,
+  must,
+  NO_PROBLEMS,
+  optional,
+} from "../util/check-options.ts";
 import type { Rule, Rules } from "../util/check-options.ts";
 import { arrayFrom, malformed } from "./msgpack.ts";
 
@@ -70,9 +78,15 @@ export function textOf(min: number, max: number): Rule<string> {
   );
 }
 
+/** Marks an optional field that a later version has appended to `fields`. Without it, an object is packed as before. */
+export function appended<Value>(rule: Rule<Value>): Rule<Value | undefined> {
+  return Object.assign(optional(rule), { isAppended: true });
+}
+
 /** Requires an object with these fields. They are packed in this order. */
 export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   const entries = Object.entries(rules).map(([field, rule]) => ({ field, rule }));
+  const minLength = entries.findLastIndex(({ rule }) => !("isAppended" in rule)) + 1;
   const check = (name: string, value: unknown): readonly string[] => {
     if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
     for (const { field, rule } of entries) {
@@ -83,14 +97,20 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   };
   return Object.assign(check, {
     parts: { fields: rules },
-    pack: (value: Record<string, unknown>) =>
-      entries.map(({ field, rule }) => pack(rule, value[field])),
+    pack(value: Record<string, unknown>) {
+      const values = entries.map(({ field, rule }) => pack(rule, value[field]));
+      while (values.length > minLength && values.at(-1) === undefined) values.pop();
+      return values;
+    },
     unpack(packed: unknown) {
       const values = arrayFrom(packed);
       const value: Record<string, unknown> = {};
       let at = 0;
-      for (const { field, rule } of entries) value[field] = unpack(rule, values[at++]);
-      if (at !== values.length) throw malformed("list of fields");
+      for (const { field, rule } of entries)
+        if (at < minLength || at < values.length) value[field] = unpack(rule, values[at++]);
+      // An older version refuses a longer list, also if the rest is empty.
+      if (at !== values.length || (at > minLength && values[at - 1] === undefined))
+        throw malformed("list of fields");
       return value;
     },
   });

@@ -23,7 +23,7 @@ import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
 import { fullQueueText } from "../protocol/job-operations.ts";
 import type { JobTarget } from "../protocol/job-operations.ts";
 import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
-import type { OperationResult } from "../protocol/results.ts";
+import type { Lifetime, OperationResult } from "../protocol/results.ts";
 import { machineQueryFrom } from "../protocol/queries.ts";
 import type { AnswerTo, MachineQuery, PackedValue } from "../protocol/queries.ts";
 import type { KvValue, StoredValue } from "../protocol/values.ts";
@@ -31,7 +31,7 @@ import { pause, Scope } from "../../raft/util/scope.ts";
 import { loopOf } from "./event-loop.ts";
 
 /** The result of `get`. */
-export interface KvRead<Value = KvValue> {
+export interface KvRead<Value = KvValue> extends Lifetime {
   /** The result reflects all writes up to this log index. */
   readonly index: LogIndex;
   /** `undefined` if the key does not exist. */
@@ -90,6 +90,7 @@ const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
   "work",
   "worker",
   "finish",
+  "finish-call",
   "leave",
 ] as const);
 
@@ -105,10 +106,10 @@ export function storeCalls(
   const acceptValue =
     <Value>(convert: (value: StoredValue) => Value) =>
     (index: LogIndex, packed: unknown) => {
-      const [found, modifiedIndex] = arrayFrom(packed) as PackedValue;
+      const [found, modifiedIndex, expiresInMs] = arrayFrom(packed) as PackedValue;
       try {
         const value = found === undefined ? undefined : convert(found);
-        return loop.admit({ index, value, modifiedIndex });
+        return loop.admit(withLifetime({ index, value, modifiedIndex }, expiresInMs));
       } catch (error) {
         // Another member would send the same value.
         return Promise.reject(error);
@@ -133,6 +134,14 @@ export function storeCalls(
     wait: (query, options, timeline) =>
       orReject(() => calls.poll(machineQueryFrom(query), acceptFor(query), options, timeline)),
   };
+}
+
+/** Adds the rest of a key's lifetime to a new result, if the key has one. */
+export function withLifetime<Result extends object>(
+  result: Result,
+  expiresInMs: number | undefined,
+): Result & Lifetime {
+  return expiresInMs === undefined ? result : Object.assign(result, { expiresInMs });
 }
 
 /** Repeats an unknown command for a while, because a new cluster raises its format version only after its first election. */
@@ -227,7 +236,8 @@ export function refusalError(status: Refusal, { key, lease }: Refused = {}): Raf
   const subject = lease === undefined ? "the lease" : `the lease ${lease.id} for ${format(key)}`;
   switch (status) {
     case "invalid-command": {
-      const text = "some members run an older version, which does not support this command";
+      const text =
+        "this command needs a higher format version, and some members run an older version of quorate";
       return rejection("RAFT_FORMAT_VERSION", `${text}: update all members, then try again`);
     }
     case "lost":

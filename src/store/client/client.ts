@@ -48,11 +48,12 @@ import {
   writeRules,
 } from "./keys.ts";
 import type {
+  IncrementOptions,
+  KvExpire,
   KvIncrement,
   KvRange,
   KvTransactionResult,
   KvWrite,
-  IncrementOptions,
   PutOptions,
   Transaction,
   WriteOptions,
@@ -237,14 +238,23 @@ export class KvClient implements AsyncDisposable {
    * With `ttlMs`, a key that this call creates expires. Later increments do not extend its lifetime, so it counts within a window:
    *
    * ```ts
-   * const { value = Infinity } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
-   * if (value > 100) throw new Error("too many requests");
+   * const { value = Infinity, expiresInMs } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
+   * if (value > 100) throw new Error(`too many requests: try again in ${expiresInMs} ms`);
    * ```
    */
   async increment(key: string, by: number = 1, options?: IncrementOptions): Promise<KvIncrement> {
     const operation = { type: "increment", key, by, ttlMs: options?.ttlMs } as const;
     const write = await this.#write(operation, options, incrementRules);
     return { ...write, value: write.status === "ok" ? numberIn(write.previous) + by : undefined };
+  }
+
+  /**
+   * Lets a key expire `ttlMs` milliseconds from now (1 up to 100 years), instead of its former lifetime or lease. Its value and its
+   * `modifiedIndex` stay, and watches get no event. It never creates a key, so it cannot bring back one that was deleted or has expired.
+   */
+  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire> {
+    const { index, result } = await this.#store.call({ type: "expire", key, ttlMs }, options);
+    return { index, status: result.expiresInMs === undefined ? "not-found" : "ok" };
   }
 
   /**

@@ -14,19 +14,20 @@ import {
 } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
-import { keyOperations } from "../protocol/keys.ts";
+import { expiryIn, keyOperations } from "../protocol/keys.ts";
 import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
 import type {
   KvEntry,
   KvOperationResult,
-  TransactionResult,
+  Lifetime,
   OperationResult,
+  TransactionResult,
   VersionedValue,
 } from "../protocol/results.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import { fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
 import type { KvValue, StoredValue } from "../protocol/values.ts";
-import { isRefusal, refusalError } from "./calls.ts";
+import { isRefusal, refusalError, withLifetime } from "./calls.ts";
 import type { Refusal } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "../protocol/new-jobs.ts";
 import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
@@ -40,7 +41,7 @@ export interface WriteOptions extends CallOptions {
   readonly previous?: boolean | undefined;
 }
 
-/** Options for `put` and `compareAndSet`. Without `ttlMs` and `lease`, the write makes the key permanent. */
+/** Options for `put` and `compareAndSet`. Without `ttlMs`, `keepTtl` and `lease`, the write makes the key permanent. */
 export interface PutOptions extends WriteOptions, Expiry {}
 
 /** Options for `increment`. */
@@ -58,9 +59,17 @@ export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>,
 }
 
 /** The result of `increment`. */
-export interface KvIncrement extends KvWrite {
+export interface KvIncrement extends KvWrite, Lifetime {
   /** The new number, or `undefined` if `status` is not `"ok"`. */
   readonly value: number | undefined;
+}
+
+/** The result of `expire`. */
+export interface KvExpire {
+  /** Log index of the change. */
+  readonly index: LogIndex;
+  /** `"not-found"` if the key does not exist. Then nothing has changed. */
+  readonly status: "ok" | "not-found";
 }
 
 /** Several operations that take effect together or not at all. */
@@ -99,22 +108,23 @@ export const putRules: Rules<keyof PutOptions> = {
   ...writeRules,
   ttlMs: anything,
   lease: anything,
+  keepTtl: anything,
 };
 
 export const incrementRules: Rules<keyof IncrementOptions> = { ...callRules, ttlMs: anything };
 
 export function changeFrom(options: PutOptions | undefined): Change & Expiry {
-  return { previous: options?.previous, ttlMs: options?.ttlMs, lease: options?.lease };
+  return { previous: options?.previous, ...expiryIn(options) };
 }
 
 /** Converts the result of an operation. Throws if the members have refused it. */
 export function writeFrom(
   { index, result }: Applied<KvOperationResult>,
   operation: KvOperation<unknown>,
-): KvWrite {
-  const { status, previous } = result;
+): KvWrite & Lifetime {
+  const { status, previous, expiresInMs } = result;
   if (isRefusal(status)) throw refusalError(status, operation);
-  return { index, status, previous: previous && decoded(previous) };
+  return withLifetime({ index, status, previous: previous && decoded(previous) }, expiresInMs);
 }
 
 /** Converts the result of a transaction. */

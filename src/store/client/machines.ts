@@ -66,6 +66,16 @@ export function machineClient<Definition extends Machine>(
   ) as MachineClient<Definition>;
 }
 
+/** Copies the arguments. Throws `RAFT_INVALID_COMMAND`. */
+export function callOf(machine: string, name: string, given: readonly unknown[]): Call {
+  const stored = given.map((each, at) =>
+    each === undefined
+      ? undefined
+      : orInvalid(() => toStored(each), `argument ${at + 1} of ${machine}.${name}: `),
+  );
+  return { type: "call", machine, name, arguments: stored };
+}
+
 function methodOf(
   { name: machine }: Machine,
   name: string,
@@ -73,12 +83,7 @@ function methodOf(
   atOnce?: (call: Call) => Promise<CallOutcome> | undefined,
 ): (...given: unknown[]) => Promise<unknown> {
   return async function method(...given) {
-    const stored = given.map((each, at) =>
-      each === undefined
-        ? undefined
-        : orInvalid(() => toStored(each), `argument ${at + 1} of ${machine}.${name}: `),
-    );
-    const call = { type: "call", machine, name, arguments: stored } as const;
+    const call = callOf(machine, name, given);
     const answered = atOnce?.(call);
     // Later, the stack would only have those callers that await this call. It takes longer than a query from memory, which never fails.
     const caller: { stack?: string } = {};

@@ -25,6 +25,7 @@ export interface Found {
   readonly value: StoredValue | undefined;
   readonly modifiedIndex: LogIndex | undefined;
   readonly expires: boolean;
+  readonly expiresInMs: number | undefined;
   readonly slot: number;
 }
 
@@ -153,8 +154,8 @@ export class OwnMember {
     }
   }
 
-  #foundFrom(key: string, [index, value, modifiedIndex, expires]: OwnValue): Found {
-    return { index, value, modifiedIndex, expires, slot: this.board.slotOf(key) };
+  #foundFrom(key: string, [index, value, modifiedIndex, expires, expiresInMs]: OwnValue): Found {
+    return { index, value, modifiedIndex, expires, expiresInMs, slot: this.board.slotOf(key) };
   }
 
   #onTimer(): void {

@@ -27,6 +27,7 @@ import { loopOf } from "./event-loop.ts";
 import type { Call, Shortcuts } from "./machines.ts";
 import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
+import { withLifetime } from "./calls.ts";
 
 /** Maximum number of keys that one call of a query loads. The next call can load more of them. */
 const MAX_LOADS = 8;
@@ -221,8 +222,10 @@ export class OwnReads implements Shortcuts {
   }
 }
 
-function readFrom({ index, value, modifiedIndex }: Found, unchangedUpTo: LogIndex): KvRead {
-  return { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
+function readFrom(found: Found, unchangedUpTo: LogIndex): KvRead {
+  const { index, value, modifiedIndex, expiresInMs } = found;
+  const read = { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
+  return withLifetime(read, expiresInMs);
 }
 
 function dataOf(value: StoredValue | undefined): KvRead["value"] {

@@ -15,7 +15,7 @@ import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { KvCache } from "./cache.ts";
 import type { KvRead } from "./calls.ts";
-import type { KvRange, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import type { KvExpire, KvRange, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent } from "./watch.ts";
 
@@ -33,7 +33,7 @@ export interface TableWatchOptions {
 
 /** The writes of a transaction to a table. They work like those of `TransactionWrites`. */
 export interface TableWrites<Value> {
-  /** Sets the value of a key of the table. Without `ttlMs` and `lease`, the key becomes permanent. */
+  /** Sets the value of a key of the table. Without an `expiry`, the key becomes permanent. */
   put(key: string, value: Value, expiry?: Expiry): void;
   /** Deletes a key of the table, if it exists. */
   delete(key: string): void;
@@ -51,6 +51,7 @@ interface KeyCalls {
   range(range: RangeOptions, options?: ReadOptions): Promise<KvRange<unknown>>;
   put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
   delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
+  expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire>;
   compareAndSet(
     key: string,
     expected: Expectation<KvValue>,
@@ -120,6 +121,11 @@ export class KvTable<Value> {
   /** Deletes a key, like `KvClient.delete`. */
   async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
     return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as KvWrite<Value>;
+  }
+
+  /** Changes the lifetime of a key, like `KvClient.expire`. */
+  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire> {
+    return await this.#keys.expire(keyIn(this.#prefix, key), ttlMs, options);
   }
 
   /** Sets or deletes a key if its state matches `expected`, like `KvClient.compareAndSet`. */

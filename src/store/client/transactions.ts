@@ -37,13 +37,14 @@ import { stored } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
+import { expiryIn } from "../protocol/keys.ts";
 
 /**
  * Writes that take effect together when the function has returned, or not at all. All methods throw `RAFT_INVALID_COMMAND` if an argument is
  * invalid.
  */
 export interface TransactionWrites {
-  /** Sets the value of a key. Without `ttlMs` and `lease`, the key becomes permanent. */
+  /** Sets the value of a key. Without an `expiry`, the key becomes permanent. */
   put<Value extends Plain<Value>>(key: string, value: Value, expiry?: Expiry): void;
   /** Deletes a key, if it exists. */
   delete(key: string): void;
@@ -73,7 +74,7 @@ interface Topic<Data> {
   readonly publish: (data: Data) => unknown;
 }
 
-const expiryRules: Rules<keyof Expiry> = { ttlMs: anything, lease: anything };
+const expiryRules: Rules<keyof Expiry> = { ttlMs: anything, lease: anything, keepTtl: anything };
 
 /** Collects the writes of a function. They are sent together when the function has ended. */
 export class CollectedWrites implements TransactionWrites {
@@ -90,7 +91,7 @@ export class CollectedWrites implements TransactionWrites {
 
   put(key: string, value: unknown, expiry: Expiry = {}): void {
     checkOptions(expiry, expiryRules);
-    this.#add({ type: "put", key, value: stored(value), ttlMs: expiry.ttlMs, lease: expiry.lease });
+    this.#add({ type: "put", key, value: stored(value), ...expiryIn(expiry) });
   }
 
   delete(key: string): void {

@@ -47,6 +47,8 @@ const queue = text(queueRule);
 const id = text(jobIdRule);
 const previous = maybe(flag);
 const ttlMs = maybe(whole(commands.put.fields.ttlMs));
+const expiry = { ttlMs, keepTtl: maybe(flag), lease: maybe(lease) };
+const expiresInMs = maybe(count);
 const consistency = maybe(choice("linearizable", "lease", "local"));
 const requestId = { lease, request: whole(leaseRequest.request) };
 const claim = whole(integer(1));
@@ -54,11 +56,12 @@ const claim = whole(integer(1));
 const expected = variants("Expectation", { absent: {}, value: { value: data }, index: { index } });
 
 const writes = {
-  put: { key, value: data, previous, ttlMs, lease: maybe(lease) },
+  put: { key, value: data, previous, ...expiry },
   delete: { key, previous },
   append: { key, value: data as Shape<string | Uint8Array>, previous },
   increment: { key, by: maybe(whole(commands.increment.fields.by)), ttlMs },
-  "compare-and-set": { key, expected, value: maybe(data), previous, ttlMs, lease: maybe(lease) },
+  expire: { key, ttlMs: whole(commands.expire.fields.ttlMs) },
+  "compare-and-set": { key, expected, value: maybe(data), previous, ...expiry },
   enqueue: {
     queue,
     data,
@@ -89,7 +92,7 @@ const end = variants("JobEnd", {
 
 const versioned = maybe(object({ value: data, index }, "VersionedValue"));
 const result = object(
-  { status: string, previous: versioned, queue: maybe(queue) },
+  { status: string, previous: versioned, expiresInMs, queue: maybe(queue) },
   "OperationResult",
 );
 const status = choice("ok", "mismatch", "wrong-type", "too-large");
@@ -133,7 +136,7 @@ const claimedJob = {
 export const ROUTES: Readonly<Record<string, Route>> = {
   "keys/get": route("read", "Returns the value of a key.", {
     request: { key, consistency },
-    answer: { index, value: maybe(data), modifiedIndex: maybe(index) },
+    answer: { index, value: maybe(data), modifiedIndex: maybe(index), expiresInMs },
     run: ({ key: name, ...options }, { client }) => client.get(name, options),
   }),
   "keys/range": route("read", "Returns keys and their values in order.", {
@@ -144,7 +147,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       reverse: maybe(flag),
       consistency,
     },
-    answer: { index, entries: list(object({ key, value: data, index })), more: flag },
+    answer: { index, entries: list(object({ key, value: data, index, expiresInMs })), more: flag },
     run: ({ consistency: kind, ...range }, { client }) =>
       client.range(range, { consistency: kind }),
   }),
@@ -165,8 +168,13 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   }),
   "keys/increment": route("unsafe", "Adds to a number, by default 1.", {
     request: writes.increment,
-    answer: { ...written, value: maybe(whole(commands.increment.fields.by)) },
+    answer: { ...written, value: maybe(whole(commands.increment.fields.by)), expiresInMs },
     run: ({ key: name, by, ...options }, { client }) => client.increment(name, by, options),
+  }),
+  "keys/expire": route("safe", "Changes the lifetime of a key that exists.", {
+    request: writes.expire,
+    answer: { index, status: choice("ok", "not-found") },
+    run: (given, { client }) => client.expire(given.key, given.ttlMs),
   }),
   "keys/compare-and-set": route("unsafe", "Sets or deletes a key if it has the expected state.", {
     request: writes["compare-and-set"],

@@ -30,6 +30,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   delete: "anyone",
   append: "anyone",
   increment: "anyone",
+  expire: "anyone",
   call: "anyone",
   enqueue: "anyone",
   "job-pack": "anyone",
@@ -61,6 +62,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   report: "holder",
   "report-stacks": "holder",
   finish: "holder",
+  "finish-call": "holder",
   leave: "holder",
 
   "revoke-lease": "operator",

@@ -30,10 +30,10 @@ export function serveOwnClient(
   };
   const handler: CompletionHandler<unknown> = {
     completed(id, index, result) {
-      const { found, expires } = result as OwnGetAnswer;
+      const { found, expires, expiresInMs } = result as OwnGetAnswer;
       if (found !== undefined && lengthOf(found.value) > MAX_OWN_LENGTH) return answer(id);
       // The port would copy the whole buffer of which the bytes are a part.
-      answer(id, [index, found && copyOf(found.value), found?.index, expires]);
+      answer(id, [index, found && copyOf(found.value), found?.index, expires, expiresInMs]);
     },
     failed: (id) => answer(id),
   };

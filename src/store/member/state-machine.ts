@@ -61,7 +61,7 @@ import type {
   PackedValue,
 } from "../protocol/queries.ts";
 import { INVALID, LOST, OK } from "../protocol/results.ts";
-import type { KvOperationResult } from "../protocol/results.ts";
+import type { KvOperationResult, Lifetime } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import type { TransactionOperation } from "../protocol/transactions.ts";
 import { Deadlines } from "../state/deadlines.ts";
@@ -85,6 +85,7 @@ import { Scheduler } from "./jobs/scheduler.ts";
 import { JobDates } from "./jobs/dates.ts";
 import { QueueWarnings } from "./jobs/warnings.ts";
 import { Views } from "./views.ts";
+import type { Execute } from "../state/jobs/jobs.ts";
 
 /** Maximum time between two commands in milliseconds while something can expire. */
 const MAX_IDLE_MS = 60_000;
@@ -173,7 +174,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#deadlines = new Deadlines(this.#tables);
     this.#leases = new Leases(this.#tables, this.#deadlines, this.#format);
     this.#locks = new Locks(this.#tables, this.#leases, (id) => notifier.notify(subjectOf(id)));
-    this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases, (key) =>
+    this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases, this.#format, (key) =>
       this.#views.keep(key),
     );
     this.#views = new Views(this.#keys.table);
@@ -308,21 +309,29 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     if (index !== undefined) this.#watches.onApplied(index);
     const readsKeys = query.type === "get" || query.type === "range" || query.type === "visit";
     if (agreedTime === undefined || !readsKeys || this.#expiries.ends.next === Infinity)
-      return this.#answer(query);
+      return this.#answer(query, agreedTime);
     const keys = query.type === "get" ? { key: query.key } : { start: query.start, end: query.end };
-    return this.#overdueReads.answer(keys, agreedTime, () => this.#answer(query));
+    return this.#overdueReads.answer(keys, agreedTime, () => this.#answer(query, agreedTime));
   }
 
-  #answer(query: StoreQuery): StoreAnswer | Wait | Promise<StoreAnswer | Wait> {
+  #answer(
+    query: StoreQuery,
+    agreedTime: AgreedTime | undefined,
+  ): StoreAnswer | Wait | Promise<StoreAnswer | Wait> {
     switch (query.type) {
       case "get": {
         const found = this.#keys.get(query.key);
-        if ("isOwn" in query) return { type: "get", found, expires: this.#expiries.has(query.key) };
-        if (!("isPacked" in query)) return { type: "get", found };
-        return found === undefined ? [] : [found.value, found.index];
+        const expires = found !== undefined && this.#expiries.has(query.key);
+        const rest = expires ? this.#lifetimeOf(query.key, agreedTime) : undefined;
+        if ("isOwn" in query) return { type: "get", found, expires, ...rest };
+        if (!("isPacked" in query)) return { type: "get", found, ...rest };
+        if (found === undefined) return [];
+        return rest ? [found.value, found.index, rest.expiresInMs] : [found.value, found.index];
       }
       case "range":
-        return this.#scans.run(() => this.#keys.range(query));
+        return this.#scans.run(() =>
+          this.#keys.range(query, (key) => this.#lifetimeOf(key, agreedTime)),
+        );
       case "visit":
         return query.visit(this.#keys, this.#views) ?? NOTHING;
       case "leases":
@@ -432,9 +441,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#sender = senderOf(entry.payload);
     // Each job of a `finish` is refused on its own.
     const isChecked = this.#format.version > 1 && command.type !== "finish";
-    const obstacle = isChecked
-      ? this.#obstacleTo(keysAndWritesIn(command), this.#sender)
-      : undefined;
+    // The job of a command fails if it uses a foreign lease.
+    const sender = command.type === "effects" && command.job ? undefined : this.#sender;
+    const obstacle = isChecked ? this.#obstacleTo(keysAndWritesIn(command), sender) : undefined;
     if (obstacle !== undefined) return obstacle;
     const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
     if (lease === undefined) return this.#handle(command, entry);
@@ -474,7 +483,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   }
 
   #foreignLeaseIn(command: KvCommand, sender: Sender): LogIndex | undefined {
-    const lease = "lease" in command ? command.lease : undefined;
+    const holder = command.type === "effects" ? (command.job ?? {}) : command;
+    const lease = "lease" in holder ? holder.lease : undefined;
     return typeof lease === "number" && this.#leases.isForeign(lease, sender) ? lease : undefined;
   }
 
@@ -488,6 +498,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     const state = { keys: this.#keys, jobs: this.#jobs, tables: this.#tables };
     const operate = (operation: KvOperation, moment: Moment): KvOperationResult =>
       this.#keys.operate(operation, moment);
+    const execute: Execute = (operations, moment) => this.#executeForJob(operations, moment, state);
     return {
       format: ({ version }) => {
         if (!this.#format.raise(version)) return INVALID;
@@ -505,10 +516,12 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       delete: operate,
       append: operate,
       increment: operate,
+      expire: operate,
       "compare-and-set": operate,
       transaction: (command, moment) => runSteps(executeTransaction(command, moment, state)),
       call: () => AGAIN,
-      effects: (command, moment) => runSteps(executeEffects(command, moment, state)),
+      "finish-call": () => AGAIN,
+      effects: (command, moment) => runSteps(executeEffects(command, moment, state, execute)),
       "grant-lease": (command, moment) => {
         this.#leases.grant(command, moment, this.#sender);
         return OK;
@@ -530,9 +543,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
         this.#locks.release(command, moment);
         return OK;
       },
-      ...this.#jobs.handlers((operations, moment) =>
-        this.#executeForJob(operations, moment, state),
-      ),
+      ...this.#jobs.handlers(execute),
       "set-schedule": (command, moment) => this.#schedules.set(command, moment),
       "delete-schedule": ({ name }) => this.#schedules.delete(name),
       clock: (command, moment) => {
@@ -550,6 +561,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   #timeNow(): number {
     const { time, at } = this.#known;
     return time === 0 ? 0 : time + Math.floor(this.#clock.now() - at);
+  }
+
+  #lifetimeOf(key: string, agreedTime: AgreedTime | undefined): Required<Lifetime> | undefined {
+    return this.#expiries.lifetimeOf(key, this.#timeNow(), agreedTime?.());
   }
 
   async #listLocks(query: LockQuery): Promise<MachineAnswer> {

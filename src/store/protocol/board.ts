@@ -28,6 +28,7 @@ export type OwnValue = readonly [
   value: StoredValue | undefined,
   modifiedIndex: LogIndex | undefined,
   expires: boolean,
+  expiresInMs: number | undefined,
 ];
 
 /** Each request gets one answer. It has no value if the client must ask another way. The first message has no answers. */

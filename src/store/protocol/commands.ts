@@ -195,8 +195,8 @@ export function screenCommand(payload: Uint8Array): KvCommand | undefined {
 }
 
 /** Returns whether a put has no options. Only such a put can be a part of a pack. */
-export function isPlain({ previous, ttlMs, lease }: KvCommand<"put">): boolean {
-  return previous !== true && ttlMs === undefined && lease === undefined;
+export function isPlain({ previous, ttlMs, lease, keepTtl }: KvCommand<"put">): boolean {
+  return previous !== true && (ttlMs ?? lease ?? keepTtl) === undefined;
 }
 
 /** Does the same as `encodeCommand` for a plain put, in less time. */
@@ -316,9 +316,13 @@ export function canWait(bytes: Uint8Array): boolean {
   return bytes[0] === CAN_WAIT;
 }
 
-/** Returns whether an encoded command is the call of a machine. */
+/** Returns whether an encoded command calls a machine. It can have a sender. */
 export function isCall(bytes: Uint8Array | undefined): bytes is Uint8Array {
-  return bytes?.[0] === CALL;
+  return bytes?.[afterSender(bytes, 0)] === CALL;
+}
+
+export function callsMachine(given: KvCommand): given is KvCommand<"call" | "finish-call"> {
+  return given.type === "call" || given.type === "finish-call";
 }
 
 /** Says whether a command goes on while a disk is full. */
@@ -362,7 +366,8 @@ const NO_OPERATIONS: readonly TransactionOperation[] = [];
 
 /** Returns the first format version that has a command and all operations within it. */
 export function versionIn(table: Declarations, given: KvCommand): number {
-  let { since = 1 } = declarationOf(table, given);
+  const { since: declared = 1 } = declarationOf(table, given);
+  let since = typeof declared === "number" ? declared : declared(given);
   for (const operation of operationsIn(given)) since = Math.max(since, versionIn(table, operation));
   return since;
 }
@@ -381,7 +386,7 @@ function afterSender(payload: Uint8Array, at: number): number {
 }
 
 function kindOf(given: KvCommand): number {
-  if (given.type === "call") return CALL;
+  if (callsMachine(given)) return CALL;
   return declarationOf(commands, given).canWait === true ? CAN_WAIT : USUAL;
 }
 
@@ -417,7 +422,7 @@ function readCommand(payload: Uint8Array, version: number, reading: Reading): Kv
   } else {
     const found = unpack(commandRule, readValue(bytes.subarray(1), reading)) as KvCommand;
     const isValid =
-      commandRule("the command", found).length === 0 && isCall(bytes) === (found.type === "call");
+      commandRule("the command", found).length === 0 && isCall(bytes) === callsMachine(found);
     if (isValid && versionIn(commands, found) <= version) return found;
   }
   throw malformed("command");

@@ -21,8 +21,8 @@ export interface Declaration<All extends Rules = Rules, Result = unknown> {
   readonly whenDiskIsFull: FullDiskAdvice | ((command: Fields<All>) => FullDiskAdvice);
   /** Whether a member can delay the command for a short time, to write it together with others. Default false. */
   readonly canWait?: boolean;
-  /** The first format version that has the command. Default 1. */
-  readonly since?: number;
+  /** The first format version that has the command, with the `appended` fields that it uses. Default 1. */
+  readonly since?: number | ((command: Fields<All>) => number);
 }
 
 /** A table of commands, by their `type`. */

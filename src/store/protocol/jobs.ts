@@ -175,6 +175,12 @@ const endTypes = {
 
 const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
 
+/** The end of a job that is done, unless its command throws. */
+export const doneRule = variants({ done: endTypes.done });
+
+/** The end of a job whose command has run. */
+export const endAfterCommandRule = variants({ done: endTypes.done, failed: endTypes.failed });
+
 /** The end of a claimed job. */
 export type JobEnd = Variant<typeof endTypes>;
 

@@ -11,7 +11,7 @@ import {
   validateOptions,
 } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
-import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import { appended, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { KvOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
@@ -51,12 +51,14 @@ export interface Change {
   readonly previous?: boolean | undefined;
 }
 
-/** Says when a key is deleted by itself. It has at most one of these properties, and none if the key is permanent. */
+/** Says when a key is deleted by itself. Without these properties, the key is permanent. `lease` excludes the others. */
 export interface Expiry {
   /** Lifetime of the key in milliseconds, from 1 up to 100 years. */
   readonly ttlMs?: number | undefined;
   /** The key is deleted when this lease ends. */
   readonly lease?: LeaseReference | undefined;
+  /** Whether a key that exists keeps its lifetime or its lease, or stays permanent. `ttlMs` then applies only if the write creates the key. */
+  readonly keepTtl?: boolean | undefined;
 }
 
 /** Refers to a lease. */
@@ -106,6 +108,13 @@ interface IncrementOperation {
   readonly ttlMs?: number | undefined;
 }
 
+/** Gives a key a new lifetime, and changes neither its value nor its index. Succeeds without an effect if the key does not exist. */
+interface ExpireOperation {
+  readonly type: "expire";
+  readonly key: string;
+  readonly ttlMs: number;
+}
+
 /** An operation on a single key. */
 export type KvOperation<Value = StoredValue> =
   | GetOperation
@@ -113,7 +122,8 @@ export type KvOperation<Value = StoredValue> =
   | DeleteOperation
   | CompareAndSetOperation<Value>
   | AppendOperation
-  | IncrementOperation;
+  | IncrementOperation
+  | ExpireOperation;
 
 const key = ruleOf(keyFrom);
 const value = ruleOf(valueFrom);
@@ -122,10 +132,13 @@ const safeInteger = must<number>("a safe integer", Number.isSafeInteger);
 const expected = variants({ absent: {}, value: { value }, index: { index: safeInteger } });
 const positive = integer(1);
 const leaseId: Rule<number> = (_, id) => positive("the id of the lease", id);
+const ttl = integer(1, MAX_KEY_TTL_MS);
 const expiry = {
-  ttlMs: optional(integer(1, MAX_KEY_TTL_MS)),
+  ttlMs: optional(ttl),
   lease: optional(fields({ id: leaseId })),
+  keepTtl: appended(trueOrFalse),
 };
+const since = ({ keepTtl }: Expiry): number => (keepTtl === undefined ? 1 : 2);
 
 /** The rules of a `Condition`. */
 export const condition = { key, expected };
@@ -143,6 +156,7 @@ export const keyOperations = {
     problem: problemOfExpiry,
     result,
     whenDiskIsFull: adviceForWrite,
+    since,
   }),
   delete: command({ fields: { key, previous }, result, whenDiskIsFull: "accept" }),
   "compare-and-set": command({
@@ -150,6 +164,7 @@ export const keyOperations = {
     problem: problemOfExpiry,
     result,
     whenDiskIsFull: adviceForWrite,
+    since,
   }),
   append: command({
     fields: { key, value: ruleOf(appendableFrom), previous },
@@ -161,13 +176,16 @@ export const keyOperations = {
     result,
     whenDiskIsFull: "refuse",
   }),
+  // It can make room, and adds little.
+  expire: command({ fields: { key, ttlMs: ttl }, result, whenDiskIsFull: "use-reserve", since: 2 }),
 };
 
 /** The fields of an operation that sets a key, or deletes it if there is no value. */
 type Write = Pick<CompareAndSetOperation, "value" | keyof Expiry>;
 
 function problemOfExpiry(write: Write): string | undefined {
-  const { ttlMs, lease } = write;
+  const { ttlMs, lease, keepTtl } = write;
+  if (keepTtl === true && lease !== undefined) return "keepTtl excludes a lease";
   if (ttlMs !== undefined && lease !== undefined)
     return "a key can have either ttlMs or a lease, not both";
   const isDeleted = write.value === undefined && (ttlMs ?? lease) !== undefined;
@@ -178,6 +196,12 @@ function adviceForWrite(write: Write): FullDiskAdvice {
   if (write.value === undefined) return "accept";
   const isSmall = lengthOf(write.value) <= MAX_LEASED_LENGTH;
   return write.lease !== undefined && isSmall ? "use-reserve" : "refuse";
+}
+
+/** Returns the expiry in the options of a write. `keepTtl: false` is left out, because format version 1 lacks the field. */
+export function expiryIn(options: Expiry | undefined): Expiry {
+  const keepTtl = options?.keepTtl === false ? undefined : options?.keepTtl;
+  return { ttlMs: options?.ttlMs, lease: options?.lease, keepTtl };
 }
 
 /** Maximum value of `limit`. */

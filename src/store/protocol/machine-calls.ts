@@ -4,7 +4,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { anyText, arrayOf, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import { anyText, appended, arrayOf, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
@@ -12,6 +12,9 @@ import { isDataText } from "./plain-data.ts";
 import { adviceForAll, excessOf, MAX_TRANSACTION_ITEMS, operationList } from "./transactions.ts";
 import { isStoredText, keyFrom, lengthOf, sameValue, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
+import { doneRule, endAfterCommandRule } from "./jobs.ts";
+import type { EndResult } from "./jobs.ts";
+import { leaseRequest } from "./leases.ts";
 
 /** Maximum number of arguments of a command or a query. */
 const MAX_ARGUMENTS = 64;
@@ -54,6 +57,8 @@ const effects = {
   reads: arrayOf(readRule, MAX_TRANSACTION_ITEMS),
   operations: operationList,
   outcome,
+  /** The job that ends together with the operations. They replace those of its end. */
+  job: appended(fields({ ...leaseRequest, end: endAfterCommandRule })),
 };
 
 export const machineCommands = {
@@ -63,12 +68,24 @@ export const machineCommands = {
     result: resultOf<CallResult>(),
     whenDiskIsFull: "accept",
   }),
+  /** Like `call`, but a job ends together with the command. The operations of the end follow those of the command. */
+  "finish-call": command({
+    fields: { ...leaseRequest, end: doneRule, ...target, id: name },
+    result: resultOf<EndResult | typeof AGAIN>(),
+    whenDiskIsFull: "accept",
+    since: 2,
+  }),
   /** Executes the operations if all keys that were read still have their values. Otherwise its result is `AGAIN`. */
   effects: command({
     fields: effects,
     problem: ({ reads, operations }) => excessOf(reads.length + operations.length),
-    result: resultOf<CallResult>(),
-    whenDiskIsFull: ({ operations }) => adviceForAll(operations),
+    result: resultOf<CallResult | EndResult>(),
+    whenDiskIsFull({ operations, job }) {
+      const advice = adviceForAll(operations);
+      // Work that has begun goes on, as with `finish`.
+      return job !== undefined && advice === "refuse" ? "use-reserve" : advice;
+    },
+    since: ({ job }) => (job === undefined ? 1 : 2),
   }),
 };
 

@@ -9,7 +9,7 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
-import type { RangeOptions } from "./keys.ts";
+import type { Expiry, RangeOptions } from "./keys.ts";
 import { keyFrom, orInvalid } from "./values.ts";
 import type { JobOptions, MessageOptions, QueueDefinition } from "./new-jobs.ts";
 import type { Plain } from "./plain-data.ts";
@@ -37,8 +37,8 @@ interface TableReader<Value> {
 
 /** A table within a command. Reads show the command's own writes. */
 export interface CommandTable<Value> extends TableReader<Value> {
-  /** Stores a copy of the value. With `ttlMs`, the key is deleted after this many milliseconds. Otherwise it is permanent. */
-  set(key: string, value: Value, options?: { readonly ttlMs?: number | undefined }): void;
+  /** Stores a copy of the value. Without an `expiry`, the key becomes permanent. */
+  set(key: string, value: Value, expiry?: Omit<Expiry, "lease">): void;
   /** Has no effect if the key does not exist. */
   delete(key: string): void;
 }

@@ -19,6 +19,8 @@ export function changeBy(
       return { status: "ok", value: copyOf(operation.value) };
     case "delete":
       return { status: "ok", value: undefined };
+    case "expire":
+      return { status: "ok", value: previous?.value };
     case "compare-and-set": {
       const { expected, value } = operation;
       if (!meets(expected, previous)) return { status: "mismatch" };

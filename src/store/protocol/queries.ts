@@ -42,8 +42,8 @@ export type MachineAnswer =
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
 
-/** The value of a key and the log index of its last change. Empty if the key does not exist. */
-export type PackedValue = readonly [value?: StoredValue, index?: LogIndex];
+/** The value of a key, the log index of its last change, and the rest of its lifetime. Empty if the key does not exist. */
+export type PackedValue = readonly [value?: StoredValue, index?: LogIndex, expiresInMs?: number];
 
 /** A read of a key whose answer is a `PackedValue`. */
 export interface PackedGet {

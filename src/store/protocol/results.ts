@@ -41,8 +41,17 @@ type StatusForJobs =
   /** There is no job with this id. */
   | "not-found";
 
-/** The result of an operation on a single key. */
-export interface KvOperationResult<Value = StoredValue> {
+/** Tells when a key expires. */
+export interface Lifetime {
+  /**
+   * The rest of the key's lifetime in milliseconds, at least 1. It does not depend on the clock of the caller. It is missing if the key is
+   * permanent or belongs to a lease, and until the cluster has format version 2.
+   */
+  readonly expiresInMs?: number;
+}
+
+/** The result of an operation on a single key. It has the lifetime after a `get`, an `increment` or an `expire`. */
+export interface KvOperationResult<Value = StoredValue> extends Lifetime {
   readonly status: KeyStatus;
   /**
    * The value before the operation, or `undefined` if the key did not exist. A successful operation returns it only if
@@ -125,12 +134,12 @@ export type TransactionResult<Value = StoredValue> =
   KvCommitted<Value> | KvConflict<Value> | KvAborted<Value>;
 
 /** A key with its value. */
-export interface KvEntry<Value = StoredValue> extends VersionedValue<Value> {
+export interface KvEntry<Value = StoredValue> extends VersionedValue<Value>, Lifetime {
   readonly key: string;
 }
 
 /** The answer to a `GetQuery`. */
-interface KvGetAnswer {
+interface KvGetAnswer extends Lifetime {
   readonly type: "get";
   /** `undefined` if the key does not exist. */
   readonly found: VersionedValue | undefined;

@@ -13,6 +13,7 @@ import type {
   KvEntry,
   KvOperationResult,
   KvRangeAnswer,
+  Lifetime,
   VersionedValue,
 } from "../protocol/results.ts";
 import { MAX_TOUCHED_LENGTH } from "../protocol/transactions.ts";
@@ -26,6 +27,7 @@ import type { Moment } from "./moment.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
 import { WallTime } from "./wall-time.ts";
+import type { Format } from "./format.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};
@@ -40,12 +42,13 @@ export class Keys {
     tables: UndoableTables,
     deadlines: Deadlines,
     leases: Leases,
+    format: Pick<Format, "version">,
     beforeChange: (key: string) => void,
   ) {
     tables.onUndo(() => this.load());
     this.#table = tables.table("keys", versionedValueCodec);
     this.#beforeChange = beforeChange;
-    this.expiries = new Expiries(tables, deadlines, leases);
+    this.expiries = new Expiries(tables, deadlines, leases, format);
   }
 
   /** Must be called after the tables were opened or restored. Forgets the changes that were not taken. */
@@ -80,7 +83,10 @@ export class Keys {
     return this.#table;
   }
 
-  async range({ start, end, limit, reverse }: RangeQuery): Promise<KvRangeAnswer> {
+  async range(
+    { start, end, limit, reverse }: RangeQuery,
+    lifetimeOf: (key: string) => Lifetime | undefined,
+  ): Promise<KvRangeAnswer> {
     const entries: KvEntry[] = [];
     let bytes = 0;
     for await (const [key, { value, index }] of this.#table.range({ start, end, reverse })) {
@@ -88,7 +94,7 @@ export class Keys {
       if (entries.length === limit || (entries.length > 0 && bytes > MAX_RANGE_BYTES)) {
         return { type: "range", entries, more: true };
       }
-      entries.push({ key, value, index });
+      entries.push({ key, value, index, ...lifetimeOf(key) });
     }
     return { type: "range", entries, more: false };
   }
@@ -100,15 +106,21 @@ export class Keys {
   operate(operation: KvOperation, moment: Moment): KvOperationResult {
     const { key } = operation;
     // Reading a value can take longer than everything else, so it is only read if something depends on it.
-    const isBlind = operation.type === "put" && operation.previous !== true;
+    const isBlind =
+      operation.type === "put" && operation.previous !== true && operation.keepTtl !== true;
     const previous = isBlind ? undefined : this.#table.get(key);
-    if (operation.type === "get") return ok(previous);
+    if (operation.type === "get") return this.#withLifetime(ok(previous), key, moment);
+    if (operation.type === "expire") {
+      if (previous !== undefined) this.expiries.replace(key, operation, moment);
+      return this.#withLifetime(OK, key, moment);
+    }
 
     const change = changeBy(operation, previous);
     if (change.status !== "ok") return { status: change.status, previous };
-    const keepsExpiry =
-      operation.type === "append" || (operation.type === "increment" && previous !== undefined);
-    if (!keepsExpiry) {
+    const wantsToKeep =
+      operation.type === "increment" || ("keepTtl" in operation && operation.keepTtl === true);
+    const stays = previous !== undefined && change.value !== undefined;
+    if (operation.type !== "append" && !(wantsToKeep && stays)) {
       const expiry = operation.type === "delete" ? PERMANENT : operation;
       const replaced = this.expiries.replace(key, expiry, moment);
       if (replaced !== "ok") return replaced === "lost" ? LOST : OVERLOADED;
@@ -122,8 +134,13 @@ export class Keys {
       this.#table.delete(key);
       this.#changes.add({ type: "delete", key, value: undefined, index });
     }
-    const returnsPrevious = operation.type === "increment" || operation.previous === true;
-    return returnsPrevious ? ok(previous) : OK;
+    if (operation.type === "increment") return this.#withLifetime(ok(previous), key, moment);
+    return operation.previous === true ? ok(previous) : OK;
+  }
+
+  #withLifetime(result: KvOperationResult, key: string, { time }: Moment): KvOperationResult {
+    const lifetime = this.expiries.lifetimeOf(key, time, this.expiries.wallTime.at(time));
+    return lifetime === undefined ? result : { ...result, ...lifetime };
   }
 
   /** Deletes a key that is due or whose lease has ended. */
@@ -163,10 +180,17 @@ export class Expiries {
   readonly #totals: Table<number>;
   readonly #deadlines: Deadlines;
   readonly #leases: Leases;
+  readonly #format: Pick<Format, "version">;
   /** Number of records. While it is 0, permanent keys are written without a look-up. */
   #total = 0;
 
-  constructor(tables: Tables, deadlines: Deadlines, leases: Leases) {
+  constructor(
+    tables: Tables,
+    deadlines: Deadlines,
+    leases: Leases,
+    format: Pick<Format, "version">,
+  ) {
+    this.#format = format;
     this.#expiries = tables.table("key-expiries", plainCodec());
     this.#totals = tables.table("key-expiry-totals", plainCodec());
     this.wallTime = new WallTime(tables);
@@ -184,6 +208,20 @@ export class Expiries {
   /** Returns whether a key has a lifetime or a lease. */
   has(key: string): boolean {
     return this.#total > 0 && this.#expiries.get(key) !== undefined;
+  }
+
+  /** Returns the rest of a key's lifetime at a cluster time and at the same time of the wall clock, if that is known. */
+  lifetimeOf(
+    key: string,
+    time: number,
+    wallTime: number | undefined,
+  ): Required<Lifetime> | undefined {
+    if (this.#total === 0 || this.#format.version === 1) return undefined;
+    const { deadline, end = Infinity } = this.#expiries.get(key) ?? {};
+    if (deadline === undefined) return undefined;
+    // A deadline is the moment after the last one of the key.
+    const restMs = Math.min(deadline - time, end - (wallTime ?? -Infinity)) - 1;
+    return { expiresInMs: Math.max(1, restMs) };
   }
 
   /** Returns whether the lifetime of a key is over at this time of the wall clock. */

@@ -18,10 +18,11 @@ import { hasSucceeded, TOO_LARGE } from "../protocol/results.ts";
 import type { KvConflict, TransactionResult, OperationResult } from "../protocol/results.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { lengthOf } from "../protocol/values.ts";
-import type { Jobs } from "./jobs/jobs.ts";
+import type { Execute, Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
 import type { Moment } from "./moment.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
+import type { EndResult } from "../protocol/jobs.ts";
 
 /**
  * Maximum total length of the values in the results of the operations, in bytes or characters. A transaction that would exceed it is
@@ -58,13 +59,23 @@ export function* executeTransaction(
 
 /** Executes the effects of a command of a machine. Its result or its error counts only if its reads are current, too. */
 export function* executeEffects(
-  { reads, operations, outcome }: KvCommand<"effects">,
+  { reads, operations, outcome, job }: KvCommand<"effects">,
   moment: Moment,
   state: TransactionState,
-): Steps<CallResult> {
+  execute: Execute,
+): Steps<CallResult | EndResult> {
   for (const read of reads) {
     if (!isCurrent(read, state.keys.get(read.key)?.value)) return AGAIN;
     yield state.tables.makeRoom();
+  }
+  if (job !== undefined) {
+    const { lease, request, end } = job;
+    const ends = [end.type === "done" ? { ...end, operations } : end];
+    const finished = yield* state.jobs.finish({ lease, request, ends }, moment, execute);
+    const result = finished.ends[0] as EndResult;
+    return end.type === "failed" && result.status === "ok"
+      ? { status: "refused", reason: end.reason }
+      : result;
   }
   const { results, cause } = yield* executeAll(operations, moment, state);
   const refused = cause && operations[results.length];

@@ -43,7 +43,7 @@ export class Coordination {
     this.#tables = tables;
     this.deadlines = new Deadlines(tables);
     this.leases = new Leases(tables, this.deadlines, this.format);
-    this.keys = new Keys(tables, this.deadlines, this.leases, ignore);
+    this.keys = new Keys(tables, this.deadlines, this.leases, this.format, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });

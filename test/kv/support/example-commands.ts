@@ -54,6 +54,7 @@ export const EXAMPLES: {
       "00 96 a3707574 a16bcbbff8000000000000d40000cd012cd40000",
     ],
     [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
+    [{ ...put, keepTtl: true }, "00 97 a3707574 a16ba176d40000d40000d40000c3"],
     [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
     [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
   ],
@@ -241,6 +242,22 @@ export const EXAMPLES: {
   ],
   "delete-schedule": [
     [{ type: "delete-schedule", name: "s" }, "00 92 af64656c6574652d7363686564756c65 a173"],
+  ],
+  expire: [[{ type: "expire", key: "k", ttlMs: 5 }, "00 93 a6657870697265 a16b05"]],
+  "finish-call": [
+    [
+      {
+        type: "finish-call",
+        lease: 1,
+        request: 2,
+        end: { type: "done", claim: 3, operations: [] },
+        machine: "m",
+        name: "n",
+        arguments: [],
+        id: "i",
+      },
+      "04 98 ab66696e6973682d63616c6c 0102 95a4646f6e650390d40000d40000 a16d a16e 90 a169",
+    ],
   ],
   call: [
     [

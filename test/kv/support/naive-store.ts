@@ -79,6 +79,7 @@ export class NaiveStore {
 /** Removes the previous value from a successful result, unless the operation returns it. */
 function resultFor(operation: KvOperation, result: KvOperationResult): KvOperationResult {
   if (operation.type === "get" || operation.type === "increment") return result;
+  if (operation.type === "expire") return { status: "ok", previous: undefined };
   if (operation.previous === true || result.status !== "ok") return result;
   return { status: "ok", previous: undefined };
 }
@@ -92,6 +93,7 @@ function effectOf(operation: KvOperation, previous: VersionedValue | undefined):
   const old = previous?.value;
   switch (operation.type) {
     case "get":
+    case "expire":
       return "keep";
     case "put":
       return { value: operation.value === 0 ? 0 : operation.value };

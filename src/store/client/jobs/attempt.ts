@@ -11,7 +11,7 @@ import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
 import { MAX_REASON_LENGTH, MAX_STACK_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
-import type { TransactionWrites } from "../transactions.ts";
+import type { JobWrites } from "./job-writes.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
@@ -52,7 +52,7 @@ export interface KvJob<Data = unknown> {
 /** Processes a job. The job is done when the function has returned, and runs again if it throws an error. Its value is the result of the job. */
 export type JobHandler<Data = unknown, Result = unknown> = (
   job: KvJob<Data>,
-  tx: TransactionWrites,
+  tx: JobWrites,
 ) => Returned<Result> | PromiseLike<Returned<Result>>;
 
 /** `void` allows `return job.deadLetter(reason)` and `return job.retryAfter(ms)`. */

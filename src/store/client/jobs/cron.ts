@@ -14,7 +14,7 @@ import { cronRule } from "../../protocol/cron.ts";
 import { queueRule } from "../../protocol/job-operations.ts";
 import type { ClientLeases } from "../leases.ts";
 import { listSchedules } from "../lists.ts";
-import type { TransactionWrites } from "../transactions.ts";
+import type { JobWrites } from "./job-writes.ts";
 import type { KvJob } from "./attempt.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { KvQueue, queueRules, workRules } from "./queue.ts";
@@ -39,7 +39,7 @@ export interface CronJob extends Omit<KvJob, "data"> {
 }
 
 /** Runs one occurrence. It runs again if the function throws an error. The writes to `tx` take effect when it has returned. */
-export type CronHandler = (job: CronJob, tx: TransactionWrites) => unknown;
+export type CronHandler = (job: CronJob, tx: JobWrites) => unknown;
 
 const cronRules: Rules<keyof CronOptions> = {
   timeZone: scheduleRules.timeZone,
@@ -165,7 +165,7 @@ class RunningCron {
     return found?.overlap === "skip" ? null : undefined;
   }
 
-  async #handle(job: KvJob, tx: TransactionWrites): Promise<unknown> {
+  async #handle(job: KvJob, tx: JobWrites): Promise<unknown> {
     const { name, handler } = this.#definition;
     const { id, idempotencyKey, attempt } = job;
     // If this fails, the next occurrence tries again.

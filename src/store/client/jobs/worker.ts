@@ -15,9 +15,10 @@ import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../../protocol/jobs.ts";
 import { loopOf } from "../event-loop.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
-import { CollectedWrites } from "../transactions.ts";
+import type { Call } from "../machines.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob, stackFrom } from "./attempt.ts";
 import type { JobHandler, KvJobEvent } from "./attempt.ts";
+import { CollectedJobWrites } from "./job-writes.ts";
 import { ProgressReports } from "./progress.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
 import { onAbort, pause, Scope } from "../../../raft/util/scope.ts";
@@ -54,6 +55,7 @@ const LOST = { status: "lost" } as const;
 const UNACCEPTABLE: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_INVALID_COMMAND",
   "RAFT_TOO_LARGE",
+  "RAFT_FORMAT_VERSION",
 ]);
 
 /** The end of an attempt that waits for its result. */
@@ -301,7 +303,7 @@ class Registration {
     attempt.onReport = (claim, report) => this.#reports.add(claim, report);
     this.#attempts.set(attempt, undefined);
     reportJob({ type: "started", queue, id: job.id, attempt: job.attempt });
-    const tx = new CollectedWrites(ids);
+    const tx = new CollectedJobWrites(ids);
     const outcome = await attempt.run(() => {
       const handling = outcomeOf(() => handler(attempt, tx));
       this.#attempts.set(attempt, handling);
@@ -312,7 +314,10 @@ class Registration {
     const end = attempt.endAfter(outcome, tx.operations);
     const stack = "reason" in end ? stackFrom(outcome) : undefined;
     if (stack !== undefined) this.#stacks.add(job.claim, stack);
-    const news = attempt.newsAfter(end, await this.#finish(end));
+    const { call } = tx;
+    const hasCall = end.type === "done" && call !== undefined;
+    const result = await (hasCall ? this.#finishWith(end, call) : this.#finish(end));
+    const news = attempt.newsAfter(end, result);
     if (news.type === "failed" || news.type === "dead") this.#worker.logFailure(attempt, news);
     // In Node 20, a literal that begins with a spread and then gains fields is 25 times slower.
     reportJob({ queue, id: job.id, attempt: job.attempt, ...news, ...outcome });
@@ -340,22 +345,42 @@ class Registration {
     });
   }
 
+  /** Like `#finish`, together with the command of a machine. */
+  async #finishWith(end: JobEnd & { readonly type: "done" }, call: Call): Promise<EndResult> {
+    const id = this.#worker.settings.ids.next();
+    this.#reports.flush();
+    const answer = await this.#deliver({ ...call, type: "finish-call", ...this.#id, end, id });
+    if (answer instanceof Error) return await this.#refuse(end, answer);
+    return answer === undefined || answer.status === "again" ? LOST : answer;
+  }
+
+  /** Resolves with the error if the command would be refused again and again, and with `undefined` if the lease has ended. */
+  #deliver<Command extends KvCommand>(
+    command: Command,
+  ): Promise<ResultOf<Command["type"]> | RaftError | undefined> {
+    return this.#lease.deliver(() =>
+      this.#call(command).catch((error: unknown) => {
+        if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
+        throw error;
+      }),
+    );
+  }
+
+  /** Lets an attempt fail whose end the members do not accept. */
+  async #refuse({ claim }: JobEnd, problem: RaftError): Promise<EndResult> {
+    const reason = reasonFrom(problem);
+    const { status } = await this.#finish({ claim, type: "failed", reason });
+    return status === "ok" ? { status: "refused", reason } : LOST;
+  }
+
   async #send(ends: readonly PendingEnd[]): Promise<void> {
     if (ends.length === 0) return;
     this.#reports.flush();
     this.#stacks.flush();
-    const answer = await this.#lease.deliver(async () => {
-      try {
-        const all = ends.map(({ end }) => end);
-        return (await this.#call({ type: "finish", ...this.#id, ends: all })).ends;
-      } catch (error) {
-        // It would be refused again and again.
-        if (isRaftError(error) && UNACCEPTABLE.has(error.code)) return error;
-        throw error;
-      }
-    });
+    const all = ends.map(({ end }) => end);
+    const answer = await this.#deliver({ type: "finish", ...this.#id, ends: all });
     if (answer instanceof Error) return this.#sendApart(ends, answer);
-    for (const [at, { resolve }] of ends.entries()) resolve(answer?.[at] ?? LOST);
+    for (const [at, { resolve }] of ends.entries()) resolve(answer?.ends[at] ?? LOST);
   }
 
   /** Sends ends that were too many or too large for one command. */
@@ -370,9 +395,7 @@ class Registration {
         const resultProblem = "the result and the writes to tx are too large together";
         return this.#send([{ end: { ...end, result: undefined, resultProblem }, resolve }]);
       }
-      const reason = reasonFrom(problem);
-      const { status } = await this.#finish({ claim: end.claim, type: "failed", reason });
-      resolve(status === "ok" ? { status: "refused", reason } : LOST);
+      resolve(await this.#refuse(end, problem));
     }
   }
 

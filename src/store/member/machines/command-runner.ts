@@ -22,7 +22,15 @@ import { payloadIn, withPayload } from "../../../raft/protocol/sessions.ts";
 import type { SessionResult } from "../../../raft/protocol/sessions.ts";
 import type { ClientCommand, Rewriter } from "../../../raft/server/server.ts";
 import type { Keys } from "../../state/keys.ts";
-import { decodeCommand, encodeCommand, FORMAT_VERSION, isCall } from "../../protocol/commands.ts";
+import {
+  attributed,
+  callsMachine,
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+  isCall,
+  senderOf,
+} from "../../protocol/commands.ts";
 import type { KvCommand, KvResult } from "../../protocol/commands.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import type { Runner } from "./context.ts";
@@ -46,7 +54,7 @@ const MAX_BYTES_IN_FLIGHT = 16 * 2 ** 20;
 
 interface Call extends Task {
   readonly from: ClientCommand;
-  readonly command: KvCommand<"call">;
+  readonly command: KvCommand<"call" | "finish-call">;
   /** Position in the order of arrival. */
   readonly number: number;
   conflicts: number;
@@ -82,7 +90,7 @@ export class CommandRunner implements Rewriter {
   add(from: ClientCommand): void {
     const payload = payloadIn(from.bytes);
     const command = isCall(payload) ? decodeCommand(payload, FORMAT_VERSION) : undefined;
-    if (command?.type !== "call") {
+    if (command === undefined || !callsMachine(command)) {
       if (this.#held === undefined) this.#passOn(from);
       else this.#held.push(from);
       return;
@@ -193,7 +201,7 @@ export class CommandRunner implements Rewriter {
       const { effects, writes, bug } = runs[at] as Run;
       if (bug !== undefined) host.logger.warn(bug);
       this.#noteWrites(writes);
-      this.#propose(call, withPayload(call.from.bytes, encodeCommand(effects)), writes);
+      this.#propose(call, entryFor(call, effects), writes);
     }
   }
 
@@ -213,7 +221,7 @@ export class CommandRunner implements Rewriter {
     const handler: CompletionHandler<unknown> = {
       completed: (_, index, value) => {
         const status = statusOfOwn(value as SessionResult<KvResult>, index);
-        end(status === "ended");
+        end(status === "ended" || status === "ok");
         if (status === "again") this.#onConflict(call);
         else this.#finish(call).completed(call.from.id, index, value);
         this.#continue();
@@ -259,6 +267,13 @@ export class CommandRunner implements Rewriter {
     this.#bytes -= from.bytes.length;
     return from.handler;
   }
+}
+
+/** Returns the session command with the effects of a call. It keeps the name of the sender, so that an application can end only its own jobs. */
+function entryFor({ from: { bytes }, command }: Call, effects: KvCommand<"effects">): Uint8Array {
+  const payload = encodeCommand(effects);
+  const sender = command.type === "call" ? undefined : senderOf(payloadIn(bytes) ?? payload);
+  return withPayload(bytes, sender ? attributed(payload, sender.name, sender.isOperator) : payload);
 }
 
 /** Returns the status of the entry at `index`, or `undefined` if the session has not executed it, for example because it is a copy. */

@@ -10,12 +10,14 @@ import type { CallOutcome, Read } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
 import type { CommandJobs, CommandTable, Machine } from "../../protocol/machines.ts";
 import { enqueueOperation, jobOperation, messageRules } from "../../protocol/new-jobs.ts";
-import { fromStored, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
+import { fromStored, isStoredText, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
 import { MAX_TRANSACTION_ITEMS, operationRule } from "../../protocol/transactions.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { Allowance } from "./allowance.ts";
 import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
+import { expiryIn } from "../../protocol/keys.ts";
+import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 
 /** Maximum size of the reads, writes and jobs of a command. With its result, the entry is smaller than the 8 MiB that a member accepts. */
 const MAX_BYTES = 4 * 2 ** 20;
@@ -35,7 +37,7 @@ export class Run {
   readonly writes = new Map<string, StoredValue | undefined>();
   /** See `bugIn`. */
   bug: string | undefined;
-  readonly #call: KvCommand<"call">;
+  readonly #call: KvCommand<"call" | "finish-call">;
   readonly #label: string;
   readonly #state: RunState;
   readonly #found = new Map<string, StoredValue | undefined>();
@@ -43,22 +45,38 @@ export class Run {
   readonly #allowance: Allowance;
   /** The operations by their key, and jobs by their number. */
   readonly #operations = new Map<string | number, TransactionOperation>();
+  /** The writes of the job that ends with the command. */
+  readonly #ofJob: readonly TransactionOperation[];
   #jobs = 0;
   #bytes = 0;
   #outcome: CallOutcome | undefined;
 
-  constructor(call: KvCommand<"call">, state: RunState) {
+  constructor(call: KvCommand<"call" | "finish-call">, state: RunState) {
     this.#call = call;
     this.#label = `${call.machine}.${call.name}`;
     this.#state = state;
     this.#allowance = new Allowance(this.#label);
+    this.#ofJob = call.type === "call" ? [] : call.end.operations;
+    for (const operation of this.#ofJob) this.#bytes += bytesOf(operation);
   }
 
   /** The entry for the log. The run must have ended. */
   get effects(): KvCommand<"effects"> {
     const outcome = this.#outcome ?? thrown("the command has not ended");
     const operations = [...this.#operations.values()];
-    return { type: "effects", reads: this.#reads, operations, outcome };
+    const effects = { type: "effects", reads: this.#reads, operations, outcome } as const;
+    if (this.#call.type === "call") return effects;
+    const { lease, request, end } = this.#call;
+    const withEnd = (last: NonNullable<KvCommand<"effects">["job"]>["end"]) =>
+      ({ ...effects, outcome: { type: "returned" }, job: { lease, request, end: last } }) as const;
+    if (outcome.type === "returned")
+      return {
+        ...withEnd({ ...end, operations: [] }),
+        operations: [...operations, ...this.#ofJob],
+      };
+    const text = `${this.#label} has failed: ${outcome.message}`;
+    const reason = text.slice(0, MAX_REASON_LENGTH).toWellFormed();
+    return withEnd({ type: "failed", claim: end.claim, reason });
   }
 
   /** Runs the command. Never throws. */
@@ -128,9 +146,9 @@ export class Run {
       has: (key) => this.#read(keyOf(key)) !== undefined,
       set: (given, data, options) => {
         const key = keyOf(given);
-        if (options !== undefined) checkOptions(options, { ttlMs: anything });
+        if (options !== undefined) checkOptions(options, { ttlMs: anything, keepTtl: anything });
         const value = orInvalid(() => toStored(data), `${key}: `);
-        this.#add(key, { type: "put", key, value, ttlMs: options?.ttlMs });
+        this.#add(key, { type: "put", key, value, ...expiryIn(options) });
         this.writes.set(key, value);
       },
       delete: (given) => {
@@ -158,10 +176,11 @@ export class Run {
     return found;
   }
 
-  #add(id: string | number, operation: TransactionOperation): void {
-    const [problem] = operationRule("the operation", operation);
+  #add(id: string | number, given: TransactionOperation): void {
+    const [problem] = operationRule("the operation", given);
     if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
     const replaced = this.#operations.get(id);
+    const operation = replaced === undefined ? given : joined(replaced, given);
     if (replaced === undefined) this.#reserve(1, bytesOf(operation));
     else this.#reserve(0, bytesOf(operation) - bytesOf(replaced));
     this.#operations.set(id, operation);
@@ -174,7 +193,7 @@ export class Run {
   }
 
   #reserve(items: number, bytes: number): void {
-    const total = this.#reads.length + this.#operations.size + items;
+    const total = this.#reads.length + this.#operations.size + this.#ofJob.length + items;
     if (total > MAX_TRANSACTION_ITEMS || this.#bytes + bytes > MAX_BYTES) {
       const text = `${this.#label} must have at most ${MAX_TRANSACTION_ITEMS} reads, writes and jobs`;
       throw rejection("RAFT_TOO_LARGE", `${text}, with ${MAX_BYTES} bytes together`);
@@ -183,13 +202,21 @@ export class Run {
   }
 }
 
+/** Returns one write that has the effect of two writes of a key. */
+function joined(first: TransactionOperation, second: TransactionOperation): TransactionOperation {
+  if (second.type !== "put" || second.keepTtl !== true) return second;
+  return first.type === "put"
+    ? { ...first, value: second.value }
+    : { ...second, keepTtl: undefined };
+}
+
 function bytesOf(operation: TransactionOperation): number {
   let bytes = 0;
-  for (const field of Object.values(operation) as (StoredValue | undefined)[]) {
-    const text = typeof field === "object" && "json" in field ? field.json : field;
-    // The limits of a job are only a few numbers.
-    if (text !== undefined && text !== Reflect.get(operation, "limits"))
-      bytes += typeof text === "string" ? Buffer.byteLength(text) : lengthOf(text);
+  for (const field of Object.values(operation) as unknown[]) {
+    const content = isStoredText(field) ? field.json : field;
+    const isLong = typeof content === "string" || content instanceof Uint8Array;
+    // All other fields are a few numbers.
+    if (content !== undefined) bytes += isLong ? Buffer.byteLength(content) : 8;
   }
   return bytes;
 }

@@ -54,7 +54,7 @@ const ENDED: EndResult = Object.freeze({ status: "ok" });
 const LOST_CLAIM: EndResult = Object.freeze({ status: "lost" });
 
 /** Executes the operations of a job. If one is refused, undoes all of them and returns the reason. */
-type Execute = (
+export type Execute = (
   operations: readonly TransactionOperation[],
   moment: Moment,
 ) => Steps<string | undefined>;
@@ -145,7 +145,7 @@ export class Jobs {
       enqueue: (command, moment) => this.#enqueue(command, moment),
       "job-pack": (command, moment) => runSteps(this.#enqueueAll(command, moment)),
       publish: (command, moment) => this.#publish(command, moment),
-      finish: (command, moment) => runSteps(this.#finish(command, moment, execute)),
+      finish: (command, moment) => runSteps(this.finish(command, moment, execute)),
       "configure-queue": (command, moment) => {
         const { type: _, queue, ...settings } = command;
         changeSettings(this.#openQueue(queue, moment), settings);
@@ -494,8 +494,8 @@ export class Jobs {
     return this.records.jobs.get(jobKey)?.withdrawal !== undefined;
   }
 
-  *#finish(
-    command: KvCommand<"finish">,
+  *finish(
+    command: Omit<KvCommand<"finish">, "type">,
     moment: Moment,
     execute: Execute,
   ): Steps<ResultOf<"finish">> {

@@ -109,12 +109,13 @@ find out whether the write was applied, it says so. Put a key or a value that be
 const PREVIOUS = { previous: true };
 
 async function get(client: KvClient, key: string, isLocal = false): Promise<Answer> {
-  const { index, value, modifiedIndex = null } = await client.get(key, consistencyOf(isLocal));
+  const read = await client.get(key, consistencyOf(isLocal));
+  const { index, value, modifiedIndex = null, expiresInMs } = read;
   if (value === undefined) {
     const problem = `the key ${JSON.stringify(key)} does not exist`;
     return { problem, json: { key, value: null, modifiedIndex, index } };
   }
-  const json = { key, value: jsonOf(value), modifiedIndex, index };
+  const json = { key, value: jsonOf(value), modifiedIndex, expiresInMs, index };
   return { text: textOf(value), isValue: true, json };
 }
 

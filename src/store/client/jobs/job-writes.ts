@@ -1,0 +1,55 @@
+/** The argument `tx` of a job's handler: its writes, and the command of a machine with which the job can end. */
+
+import { rejection } from "../../../raft/errors.ts";
+import { throwIfInvalid } from "../../../raft/util/check-options.ts";
+import { machineRule } from "../../protocol/machines.ts";
+import type { Machine } from "../../protocol/machines.ts";
+import { callOf } from "../machines.ts";
+import type { Call } from "../machines.ts";
+import { CollectedWrites } from "../transactions.ts";
+import type { TransactionWrites } from "../transactions.ts";
+
+/** The writes of a handler. They take effect together with the end of its job, or not at all. */
+export interface JobWrites extends TransactionWrites {
+  /**
+   * Returns the commands of a machine. A handler can call one of them, which runs after the handler has returned, and before its other writes.
+   * The command has no effect unless this attempt still holds the job. If it throws, the attempt fails. If it conflicts with another write,
+   * it runs again, and the handler does not. A second call throws `RAFT_INVALID_COMMAND`.
+   *
+   * ```ts
+   * await db.queue(payments).work(async (job, tx) => {
+   *   const receipt = await charge(job.data, job.idempotencyKey);
+   *   tx.use(billing).markPaid(job.data.invoice, receipt);
+   * });
+   * ```
+   */
+  use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]>;
+}
+
+type LaterCommands<All> = {
+  readonly [Name in keyof All]: All[Name] extends (context: never, ...all: infer Given) => unknown
+    ? (...all: Given) => void
+    : never;
+};
+
+export class CollectedJobWrites extends CollectedWrites implements JobWrites {
+  call: Call | undefined;
+
+  use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]> {
+    throwIfInvalid(machineRule("the machine", machine));
+    const methods = Object.keys(machine.commands).map((name) => [
+      name,
+      (...given: unknown[]) => this.#setCall(callOf(machine.name, name, given)),
+    ]);
+    return Object.fromEntries(methods) as LaterCommands<Definition["commands"]>;
+  }
+
+  #setCall(call: Call): void {
+    this.checkNotEnded();
+    if (this.call !== undefined) {
+      const text = `a job can end with only one command, and it has ${this.call.machine}.${this.call.name} already`;
+      throw rejection("RAFT_INVALID_COMMAND", `${text}: write one command that does both`);
+    }
+    this.call = call;
+  }
+}
