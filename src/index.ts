@@ -38,7 +38,6 @@ export type {
   IncrementOptions,
   KvExpire,
   KvIncrement,
-  KvRange,
   KvTransactionResult,
   KvWrite,
   PutOptions,
@@ -79,7 +78,9 @@ export type { JobPriority } from "./store/protocol/job-operations.ts";
 export { MAX_DEAD_LETTERS } from "./store/protocol/jobs.ts";
 export type { JobState, Subscription as KvListedSubscription } from "./store/protocol/jobs.ts";
 export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
-export type { Expiry, RangeOptions } from "./store/protocol/keys.ts";
+export type { Expiry } from "./store/protocol/keys.ts";
+export type { RangeOptions, RangePage, ScanOptions } from "./store/protocol/ranges.ts";
+export type { KvRange } from "./store/client/ranges.ts";
 export type { KvListedLease } from "./store/protocol/leases.ts";
 export { defineMachine, table } from "./store/protocol/machines.ts";
 export type {
@@ -90,7 +91,6 @@ export type {
   QueryContext,
   QueryTable,
   TableDefinition,
-  TableRangeOptions,
 } from "./store/protocol/machines.ts";
 export { defineQueue } from "./store/protocol/new-jobs.ts";
 export type {

@@ -7,8 +7,9 @@ import type { CallOptions, ReadOptions } from "../../src/raft/client/options.ts"
 import { isRaftError } from "../../src/raft/errors.ts";
 import type { KvClient } from "../../src/store/client/client.ts";
 import type { KvRead } from "../../src/store/client/calls.ts";
-import type { KvIncrement, KvRange, KvWrite } from "../../src/store/client/keys.ts";
-import type { RangeOptions } from "../../src/store/protocol/keys.ts";
+import type { KvIncrement, KvWrite } from "../../src/store/client/keys.ts";
+import type { KvRange } from "../../src/store/client/ranges.ts";
+import type { RangeOptions } from "../../src/store/protocol/ranges.ts";
 import type { VersionedValue } from "../../src/store/protocol/results.ts";
 import type { KvValue } from "../../src/store/protocol/values.ts";
 import { isWrite } from "./history.ts";

@@ -164,7 +164,7 @@ function partsOf(clock: Clock): { readonly tables: Tables; readonly queries: Que
         await pause(clock, pauseMs);
         for (const cell of others) labels[cell] = null;
         const range = await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
-        for (const { key, value } of range) labels[key] = value.label;
+        for (const { key, value } of range.entries) labels[key] = value.label;
         return labels;
       },
     },

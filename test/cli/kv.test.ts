@@ -121,8 +121,13 @@ test("kv range prints the keys between its bounds in order", async () => {
   expect(await kv("range", "s/", "s0")).toEqual({ code: 0, stdout: "", stderr: "" });
   expect(await json("range", "r/", "r0", "--limit", "2", "--reverse")).toMatchObject({
     entries: [{ key: "r/c" }, { key: "r/b", value: "at r/b" }],
+    next: "r/b",
     more: true,
   });
+  expect((await kv("range", "--prefix", "r/", "--after", "r/a", "--limit", "1")).stdout).toBe(
+    'r/b\tat r/b\n(more keys follow: continue with --after "r/b")\n',
+  );
+  expect(await json("delete", "r/", "--prefix")).toEqual({ prefix: "r/", count: 3 });
 });
 
 test("kv watch prints the keys and then every change, until Ctrl-C", async () => {

@@ -32,7 +32,7 @@ const seats = defineMachine("seats", {
   },
   queries: {
     hold: ({ holds }, seat: string) => holds.get(seat),
-    all: async ({ holds }) => (await holds.range()).length,
+    all: async ({ holds }) => (await holds.range()).entries.length,
   },
 });
 

@@ -346,7 +346,7 @@ describe("queries", () => {
     const { add, list, reserve } = client.use(shop);
     await done(Promise.all([add("a1"), add("a2"), add("b"), reserve("A1", "ann")]));
     const keys = async (options: Parameters<typeof list>[0]): Promise<string[]> =>
-      (await done(list(options))).map(({ key }) => key);
+      (await done(list(options))).entries.map(({ key }) => key);
 
     expect(await keys({})).toEqual(["a1", "a2", "b"]);
     expect(await keys({ prefix: "a", reverse: true })).toEqual(["a2", "a1"]);
@@ -368,7 +368,7 @@ describe("queries", () => {
       { key: "a", value: 1 },
       { key: "c", value: 2 },
     ];
-    expect(await done(answer)).toEqual({ a: 1, all });
+    expect(await done(answer)).toEqual({ a: 1, all: { entries: all, next: "c", more: true } });
   });
 
   test("a query that never ends is rejected (embedding rule 6)", async () => {

@@ -30,6 +30,7 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
   expect(await front.call("keys/range", { limit: 1, reverse: true })).toEqual({
     index,
     entries: [{ key: "n", value: -2, index }],
+    next: "n",
     more: true,
   });
   await front.call("keys/delete", { key: "n" });

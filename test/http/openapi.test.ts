@@ -101,6 +101,8 @@ test("real requests and answers of all calls match the document", async () => {
   await call("keys/expire", { key: "n", ttlMs: 60_000 });
   await call("keys/put", { key: "n", value: 2, keepTtl: true });
   expect(await call("keys/get", { key: "n" })).toHaveProperty("expiresInMs");
+  await call("keys/range", { prefix: "", after: "", limit: 1 });
+  await call("keys/delete-prefix", { prefix: "none" });
   await call("keys/range", { start: "a", limit: 5, reverse: true });
   await call("keys/compare-and-set", { key: "n", expected: { type: "absent" }, value: null });
   await call("keys/compare-and-set", { key: "n", expected: { type: "value", value: 2 } });

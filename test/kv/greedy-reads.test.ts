@@ -77,7 +77,7 @@ describe("the views of machine queries", () => {
     for (const key of ["m/a", "m/c"]) put(key, "new");
     const taken: string[] = [];
 
-    const entries = await view.range({ type: "range", limit: 2, reverse: false }, (_, key) => {
+    const { entries } = await view.range({ type: "range", limit: 2, reverse: false }, (_, key) => {
       taken.push(key);
     });
 
@@ -117,7 +117,7 @@ describe("a machine that reads much", () => {
     commands: { take: ({ values }, keys: string) => read(values, keys) },
     queries: {
       look: ({ values }, keys: string) => read(values, keys),
-      scan: async ({ values }) => (await values.range()).length,
+      scan: async ({ values }) => (await values.range()).entries.length,
       async hold({ values }, keys: string) {
         const length = read(values, keys);
         reading.peak = Math.max(reading.peak, (reading.now += length));
@@ -173,7 +173,7 @@ test("store rule 119: a machine can still read ranges after the process was paus
   const counter = defineMachine("counter", {
     tables: { values: table<string>() },
     commands: {},
-    queries: { count: async ({ values }) => (await values.range()).length },
+    queries: { count: async ({ values }) => (await values.range()).entries.length },
   });
   const world = await World.start({}, () => ({ machines: [counter], commandTimeoutMs: 50 }));
   onTestFinished(async () => void (await world.stop()));
@@ -184,7 +184,7 @@ test("store rule 119: a machine can still read ranges after the process was paus
   for (let n = 0; n < MAX_SCANS; n += 1) {
     range.mockImplementationOnce(() => {
       for (const end = performance.now() + 150; performance.now() < end;);
-      return Promise.resolve([]);
+      return Promise.resolve({ entries: [], more: false });
     });
     expect(await clock.settle(machine.count())).toBe(0);
   }

@@ -16,10 +16,10 @@ export const greedy = defineMachine("greedy", {
   },
   queries: {
     look: (context, first, count) => read(context, first, count)[0],
-    scan: async ({ values }, limit) => (await values.range({ limit }))[0]?.value,
+    scan: async ({ values }, limit) => (await values.range({ limit })).entries[0]?.value,
     async scanLater({ values }, delayMs) {
       await new Promise((resolve) => setTimeout(resolve, delayMs));
-      const entries = await values.range();
+      const { entries } = await values.range();
       await new Promise((resolve) => setTimeout(resolve, delayMs));
       return entries.length;
     },

@@ -15,8 +15,8 @@ import { orReject } from "../../raft/util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { Subscription } from "../protocol/jobs.ts";
 import type { KvListedLease } from "../protocol/leases.ts";
-import { rangeQuery } from "../protocol/keys.ts";
-import type { Expectation, KvOperation, RangeOptions } from "../protocol/keys.ts";
+import type { Expectation, KvOperation } from "../protocol/keys.ts";
+import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { KvValue, Plain } from "../protocol/values.ts";
@@ -36,7 +36,6 @@ import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
   changeFrom,
-  decoded,
   numberIn,
   incrementRules,
   putRules,
@@ -51,7 +50,6 @@ import type {
   IncrementOptions,
   KvExpire,
   KvIncrement,
-  KvRange,
   KvTransactionResult,
   KvWrite,
   PutOptions,
@@ -72,6 +70,8 @@ import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient } from "./machines.ts";
 import type { Shortcuts } from "./machines.ts";
+import { deletePrefix, readRange, scanRange } from "./ranges.ts";
+import type { KvRange } from "./ranges.ts";
 import { KvService, prefixOf, register } from "./registry.ts";
 import type { KvRegistration, RegisterOptions } from "./registry.ts";
 import { KvTable, nameIn } from "./table.ts";
@@ -80,6 +80,7 @@ import type { TransactionClient } from "./transactions.ts";
 import { Turns } from "./turns.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent, WatchOptions } from "./watch.ts";
+import type { KvEntry } from "../protocol/results.ts";
 
 /** Options of a client of the store. */
 export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
@@ -182,12 +183,35 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns keys and their values in the order of the keys' UTF-16 code units. The result shows the store at a single
-   * moment.
+   * Returns a page of keys and their values, in the order of the keys' UTF-16 code units. A page shows the store at a single moment.
+   *
+   * ```ts
+   * const { entries, next } = await db.range({ prefix: "order/", after: cursor, limit: 20 });
+   * ```
    */
-  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange> {
-    const { index, answer } = await this.#store.ask(rangeQuery(range), options);
-    return { index, entries: answer.entries.map(decoded), more: answer.more };
+  range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange> {
+    return readRange(this.#store, "", range, options);
+  }
+
+  /**
+   * Delivers the entries of all pages of a range. Each page shows another moment, and has the time limit of `options`. A key that exists all
+   * the time comes exactly once.
+   *
+   * ```ts
+   * for await (const { key, value } of db.scan({ prefix: "order/" })) console.log(key, value);
+   * ```
+   */
+  scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KvEntry<KvValue>> {
+    return scanRange(this.#store, "", range, options);
+  }
+
+  /**
+   * Deletes all keys with a prefix, which must not be empty, and returns their number. It works in parts of up to 1,000 keys or 256 KiB, each
+   * with the time limit of `options`. Keys that are created meanwhile can remain. If the call rejects, some keys may be deleted already,
+   * whatever the `outcome` says: call it again.
+   */
+  deletePrefix(prefix: string, options?: CallOptions): Promise<number> {
+    return deletePrefix(this.#store, "", prefix, options);
   }
 
   /**
@@ -276,6 +300,7 @@ export class KvClient implements AsyncDisposable {
     return new KvTable(
       this,
       this.#calls,
+      this.#store,
       this.#leases.settings.logger,
       name === undefined ? (owner as string) : nameIn(owner, name),
     );
@@ -370,7 +395,7 @@ export class KvClient implements AsyncDisposable {
    * The first event is the `state`, which includes all writes that were acknowledged before. Then each change arrives once and in log
    * order, and all changes of one log index are in one event. The watch moves to another member if its member fails, and waits as
    * long as there is no leader. If it is interrupted for so long, or its caller is so slow, that no member has all changes in
-   * between, it delivers the state again. So it does if the cluster was replaced or rolled back.
+   * between, it delivers the state again. So it does if the cluster was replaced or rolled back. With `state: false`, these events are empty.
    *
    * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION`, and the same
    * errors as a read if all members refuse the client or none has ever answered. It throws `RAFT_OVERLOADED` if the store keeps changing

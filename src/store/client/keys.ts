@@ -17,7 +17,6 @@ import { isJobOperation } from "../protocol/job-operations.ts";
 import { expiryIn, keyOperations } from "../protocol/keys.ts";
 import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
 import type {
-  KvEntry,
   KvOperationResult,
   Lifetime,
   OperationResult,
@@ -87,20 +86,6 @@ export type KvTransactionResult = TransactionResult<KvValue> & {
   /** Log index of the transaction. */
   readonly index: LogIndex;
 };
-
-/** The result of `range`. */
-export interface KvRange<Value = KvValue> {
-  /** The result reflects all writes up to this log index. */
-  readonly index: LogIndex;
-  /** The keys and their values, in the requested order. */
-  readonly entries: readonly KvEntry<Value>[];
-  /**
-   * Whether the range contains more keys than the result: because of `limit`, or because the result would exceed about
-   * 256 KiB. To continue, call `range` again with the last key followed by `"\0"` as `start`, or in reverse order with
-   * the last key as `end`.
-   */
-  readonly more: boolean;
-}
 
 export const writeRules: Rules<keyof WriteOptions> = { ...callRules, previous: trueOrFalse };
 /** `encodeCommand` has checked the expiry. */

@@ -247,5 +247,6 @@ function tableOf(
     get: (key) => dataOf(read(keyIn(prefix, key))),
     has: (key) => read(keyIn(prefix, key)) !== undefined,
     range: () => interrupt(),
+    scan: () => interrupt(),
   };
 }

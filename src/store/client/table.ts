@@ -6,16 +6,19 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format, isObject, must, oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
-import { rangeQuery } from "../protocol/keys.ts";
-import type { Expectation, Expiry, RangeOptions } from "../protocol/keys.ts";
+import type { Expectation, Expiry } from "../protocol/keys.ts";
+import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
+import type { KvEntry } from "../protocol/results.ts";
 import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { isKey } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { KvCache } from "./cache.ts";
-import type { KvRead } from "./calls.ts";
-import type { KvExpire, KvRange, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import type { KvRead, StoreCalls } from "./calls.ts";
+import type { KvExpire, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import { deletePrefix, readRange, scanRange } from "./ranges.ts";
+import type { KvRange } from "./ranges.ts";
 import { watch } from "./watch.ts";
 import type { KvEvent } from "./watch.ts";
 
@@ -27,6 +30,8 @@ export interface TableWatchOptions {
   readonly prefix?: string | undefined;
   /** See `WatchOptions`. */
   readonly after?: LogIndex | undefined;
+  /** See `WatchOptions`. */
+  readonly state?: boolean | undefined;
   /** Ends the watch, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -48,7 +53,6 @@ export interface TableInTransaction<Value> extends TableWrites<Value> {
 /** The calls of a `KvClient` for keys. */
 interface KeyCalls {
   get(key: string, options?: ReadOptions): Promise<KvRead<unknown>>;
-  range(range: RangeOptions, options?: ReadOptions): Promise<KvRange<unknown>>;
   put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
   delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
   expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire>;
@@ -71,6 +75,7 @@ export class KvTable<Value> {
   readonly #prefix: string;
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
+  readonly #store: StoreCalls;
   readonly #logger: Logger | undefined;
 
   /**
@@ -78,12 +83,19 @@ export class KvTable<Value> {
    *
    * @hidden
    */
-  constructor(keys: KeyCalls, calls: Calls, logger: Logger | undefined, name: string) {
+  constructor(
+    keys: KeyCalls,
+    calls: Calls,
+    store: StoreCalls,
+    logger: Logger | undefined,
+    name: string,
+  ) {
     throwIfInvalid(nameRule("the name of a table", name));
     this.name = name;
     this.#prefix = `${name}/`;
     this.#keys = keys;
     this.#calls = calls;
+    this.#store = store;
     this.#logger = logger;
   }
 
@@ -92,21 +104,20 @@ export class KvTable<Value> {
     return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
   }
 
-  /** Returns keys of the table with their values, like `KvClient.range`. */
-  async range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
-    const { name } = this;
-    const { start = "", end, limit, reverse } = rangeQuery(range);
-    // "0" is the character after "/".
-    const bounds = {
-      start: `${name}/${start}`,
-      end: end === undefined ? `${name}0` : `${name}/${end}`,
-    };
-    const found = await this.#keys.range({ ...bounds, limit, reverse }, options);
-    const entries = found.entries.map((each) => ({
-      ...each,
-      key: each.key.slice(name.length + 1),
-    }));
-    return { ...found, entries } as KvRange<Value>;
+  /** Returns a page of the table, like `KvClient.range`. */
+  range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
+    return readRange(this.#store, this.#prefix, range, options) as Promise<KvRange<Value>>;
+  }
+
+  /** Delivers the entries of all pages, like `KvClient.scan`. */
+  scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KvEntry<Value>> {
+    const entries = scanRange(this.#store, this.#prefix, range, options);
+    return entries as AsyncIterableIterator<KvEntry<Value>>;
+  }
+
+  /** Deletes keys in parts, like `KvClient.deletePrefix`. The empty prefix selects the whole table. */
+  deletePrefix(prefix: string, options?: CallOptions): Promise<number> {
+    return deletePrefix(this.#store, this.#prefix, prefix, options);
   }
 
   /** Sets the value of a key, like `KvClient.put`. */

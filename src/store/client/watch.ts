@@ -12,6 +12,7 @@ import {
   integer,
   must,
   throwIfInvalid,
+  trueOrFalse,
 } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
@@ -35,19 +36,30 @@ export type WatchOptions = (
    * all changes since then, the watch begins with the state.
    */
   readonly after?: LogIndex | undefined;
+  /**
+   * With `false`, the watch never loads the keys. An event of the type `"state"` is then empty. It only says that the watch begins here, or
+   * has missed changes. Default `true`.
+   */
+  readonly state?: boolean | undefined;
   /** Ends the watch, without an error. */
   readonly signal?: AbortSignal | undefined;
 };
 
 const characters = `${MAX_KEY_LENGTH} characters without a lone surrogate`;
 const keyRule = must(`a text of 1 to ${characters}`, isKey);
-const rules: Rules = { key: keyRule, prefix: prefixRule, after: integer(0), signal: abortSignal };
+const rules: Rules = {
+  key: keyRule,
+  prefix: prefixRule,
+  after: integer(0),
+  state: trueOrFalse,
+  signal: abortSignal,
+};
 
 /** Throws `RAFT_INVALID_OPTION`, or `RAFT_STOPPED` if the client is closed. Keys in options and events are relative to the prefix `base`. */
 export function watch(
   calls: Calls,
   options: Partial<Record<"key" | "prefix", string | undefined>> &
-    Pick<WatchOptions, "after" | "signal">,
+    Pick<WatchOptions, "after" | "state" | "signal">,
   base: string = "",
 ): AsyncIterableIterator<KvEvent> {
   checkOptions(options, rules);
@@ -56,7 +68,7 @@ export function watch(
     throwIfInvalid(["a watch needs either a key or a prefix"]);
   if (calls.closing.aborted) throw rejection("RAFT_STOPPED", "the client is closed");
   const selection = { isPrefix: key === undefined, text: key ?? prefix ?? "" };
-  const reader = new ChangeReader(calls, selection, base);
+  const reader = new ChangeReader(calls, selection, base, options.state);
   return new Events(calls.closing, signal, (ending) => eventsOf(reader, after, ending));
 }
 
@@ -128,13 +140,15 @@ export class ChangeReader {
   readonly #calls: Calls;
   readonly #selection: Selection;
   readonly #base: string;
+  readonly #hasState: boolean;
 
   /** The keys in `selection` and in all events are relative to the prefix `base`. Throws `RAFT_INVALID_OPTION`. */
-  constructor(calls: Calls, { isPrefix, text }: Selection, base: string) {
+  constructor(calls: Calls, { isPrefix, text }: Selection, base: string, hasState: boolean = true) {
     throwIfInvalid(prefixRule("the key with the name of its table", base + text));
     this.#calls = calls;
     this.#selection = { isPrefix, text: base + text };
     this.#base = base;
+    this.#hasState = hasState;
   }
 
   /**
@@ -202,12 +216,14 @@ export class ChangeReader {
   /** Reads the first keys from `start` on. */
   async #page(start: string, options: CallOptions): Promise<Page> {
     const { isPrefix, text } = this.#selection;
-    const end = isPrefix ? endOfPrefix(text) : `${text}\0`;
+    const last = isPrefix ? endOfPrefix(text) : `${text}\0`;
+    // An empty range only gives the position.
+    const end = this.#hasState ? last : start;
     const query = { type: "range", start, end, limit: PAGE_KEYS, reverse: false } as const;
     const accept = (index: LogIndex, value: unknown): Page => {
       const { entries, more } = detached(value as KvRangeAnswer);
-      const last = more ? entries.at(-1) : undefined;
-      return { entries, next: last && `${last.key}\0`, position: this.#at(index) };
+      const next = more ? `${entries.at(-1)?.key}\0` : undefined;
+      return { entries, next, position: this.#at(index) };
     };
     return this.#calls.poll(query, accept, options);
   }

@@ -88,9 +88,14 @@ async function callWithOwnLeases<Command extends KvCommand>(
   }
 }
 
-export async function nextEvent(context: Context, selection: Selection, after: Place | undefined) {
+export async function nextEvent(
+  context: Context,
+  selection: Selection,
+  after: Place | undefined,
+  hasState?: boolean,
+) {
   const { calls, inTurn } = context;
-  const reader = new ChangeReader(calls, selection, "");
+  const reader = new ChangeReader(calls, selection, "", hasState);
   const poll = context.startPoll();
   // Another server may have seen more of the log than the member of this one.
   const options = { signal: poll.signal, consistency: "linearizable" } as const;

@@ -12,7 +12,6 @@ import { commands } from "../protocol/commands.ts";
 import { jobIdRule, limitRules, PRIORITIES, queueRule } from "../protocol/job-operations.ts";
 import { JOB_STATES, MAX_CONCURRENCY } from "../protocol/jobs.ts";
 import type { JobEnd, WorkerId } from "../protocol/jobs.ts";
-import { keyQueries } from "../protocol/keys.ts";
 import { leaseRequest, leaseTtlRule } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
 import { jsonFrom } from "../protocol/new-jobs.ts";
@@ -26,6 +25,8 @@ import type { Context } from "./calls.ts";
 import { choice, data, date, flag, invalid, lease, list, maybe, object } from "./shapes.ts";
 import { position, text, variants, whole } from "./shapes.ts";
 import type { ObjectOf, Shape, Shapes } from "./shapes.ts";
+import { rangeRules } from "../protocol/ranges.ts";
+import { deletePart } from "../client/ranges.ts";
 
 export interface Route<Request = unknown, Answer = unknown> {
   readonly summary: string;
@@ -48,6 +49,7 @@ const id = text(jobIdRule);
 const previous = maybe(flag);
 const ttlMs = maybe(whole(commands.put.fields.ttlMs));
 const expiry = { ttlMs, keepTtl: maybe(flag), lease: maybe(lease) };
+const after = maybe(text(rangeRules.after));
 const expiresInMs = maybe(count);
 const consistency = maybe(choice("linearizable", "lease", "local"));
 const requestId = { lease, request: whole(leaseRequest.request) };
@@ -139,15 +141,22 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     answer: { index, value: maybe(data), modifiedIndex: maybe(index), expiresInMs },
     run: ({ key: name, ...options }, { client }) => client.get(name, options),
   }),
-  "keys/range": route("read", "Returns keys and their values in order.", {
+  "keys/range": route("read", "Returns a page of keys and their values.", {
     request: {
-      start: maybe(text(keyQueries.range.start)),
-      end: maybe(text(keyQueries.range.end)),
-      limit: maybe(whole(keyQueries.range.limit)),
+      prefix: maybe(text(rangeRules.prefix)),
+      start: maybe(text(rangeRules.start)),
+      end: maybe(text(rangeRules.end)),
+      after,
+      limit: maybe(whole(rangeRules.limit)),
       reverse: maybe(flag),
       consistency,
     },
-    answer: { index, entries: list(object({ key, value: data, index, expiresInMs })), more: flag },
+    answer: {
+      index,
+      entries: list(object({ key, value: data, index, expiresInMs })),
+      next: after,
+      more: flag,
+    },
     run: ({ consistency: kind, ...range }, { client }) =>
       client.range(range, { consistency: kind }),
   }),
@@ -160,6 +169,11 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     request: writes.delete,
     answer: written,
     run: ({ key: name, ...options }, { client }) => client.delete(name, options),
+  }),
+  "keys/delete-prefix": route("unsafe", "Deletes the next part of the keys with a prefix.", {
+    request: { prefix: key, after },
+    answer: { count, next: after },
+    run: (given, { store }) => deletePart(store, "", given.prefix, given.after),
   }),
   "keys/append": route("unsafe", "Appends to a string or to bytes.", {
     request: writes.append,
@@ -200,7 +214,12 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       transact(context, { when, then: then.map(completed), else: otherwise.map(completed) }),
   }),
   "watch/next": route("read", "Returns the state of some keys, or waits for their next changes.", {
-    request: { key: maybe(key), prefix: maybe(text(prefixRule)), after: maybe(position) },
+    request: {
+      key: maybe(key),
+      prefix: maybe(text(prefixRule)),
+      after: maybe(position),
+      state: maybe(flag),
+    },
     answer: {
       type: choice("state", "changes"),
       index,
@@ -209,13 +228,14 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       ),
       after: position,
     },
-    run({ key: name, prefix, after }, context) {
+    run({ key: name, prefix, after: place, state }, context) {
       if ((name === undefined) === (prefix === undefined))
         throw invalid("a watch needs either a key or a prefix");
       return nextEvent(
         context,
         { isPrefix: name === undefined, text: name ?? prefix ?? "" },
-        after,
+        place,
+        state,
       );
     },
   }),

@@ -101,12 +101,14 @@ export class View {
   async range(
     { start, end, limit, reverse }: RangeQuery,
     take: (value: StoredValue, key: string) => void,
-  ): Promise<[string, StoredValue][]> {
+  ): Promise<{ readonly entries: readonly [string, StoredValue][]; readonly more: boolean }> {
     const found = new Map<string, StoredValue>();
+    let more = false;
     for await (const [key, { value }] of this.#records({ start, end, reverse })) {
       if (this.#former.has(key)) continue;
+      if ((more = found.size === limit)) break;
       take(value, key);
-      if (found.set(key, value).size === limit) break;
+      found.set(key, value);
     }
     if (this.failure !== undefined) throw this.failure.error;
     const former: [string, StoredValue][] = [];
@@ -119,7 +121,7 @@ export class View {
       .toSorted(([left], [right]) => (left < right ? -order : order))
       .slice(0, limit);
     for (const [key, value] of entries) if (!found.has(key)) take(value, key);
-    return entries;
+    return { entries, more: more || found.size + former.length > limit };
   }
 
   async *#records(range: KeyRange): AsyncGenerator<readonly [string, VersionedValue]> {

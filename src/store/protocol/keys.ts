@@ -1,15 +1,8 @@
 /** The operations on keys, and the queries for them. An operation is a command of its own, or a part of a transaction. */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import { rejection } from "../../raft/errors.ts";
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
-import {
-  integer,
-  must,
-  optional,
-  trueOrFalse,
-  validateOptions,
-} from "../../raft/util/check-options.ts";
+import { integer, must, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 import { appended, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
@@ -205,7 +198,7 @@ export function expiryIn(options: Expiry | undefined): Expiry {
 }
 
 /** Maximum value of `limit`. */
-const MAX_RANGE_LIMIT = 1000;
+export const MAX_RANGE_LIMIT = 1000;
 
 /**
  * Maximum total length of the keys and values in the answer to a range query, in bytes or characters. The answer can
@@ -219,24 +212,14 @@ interface GetQuery {
   readonly key: string;
 }
 
-/**
- * Selects keys by their position in the order of UTF-16 code units. Like a key, a bound must not contain a lone
- * surrogate.
- */
-export interface RangeOptions {
-  /** First key, inclusive. Default: the first key of the store. */
-  readonly start?: string | undefined;
-  /** End of the range, exclusive. Default: the range includes the last key of the store. */
-  readonly end?: string | undefined;
-  /** Maximum number of keys in the result, from 1 to 1000. Default 100. */
-  readonly limit?: number | undefined;
-  /** Whether to return the keys in descending order, starting from the end of the range. Default false. */
-  readonly reverse?: boolean | undefined;
-}
-
-/** Reads the keys of a range. See `KvRange.more` for how to continue after an incomplete answer. */
-export interface RangeQuery extends RangeOptions {
+/** Reads the keys of a range, in the order of their UTF-16 code units. */
+export interface RangeQuery {
   readonly type: "range";
+  /** Lowest key, inclusive. Default: the first key of the store. */
+  readonly start?: string | undefined;
+  /** Upper end of the range, exclusive. Default: the range includes the last key of the store. */
+  readonly end?: string | undefined;
+  /** Maximum number of keys in the answer, from 1 to 1000. */
   readonly limit: number;
   readonly reverse: boolean;
 }
@@ -251,11 +234,3 @@ export const keyQueries = {
   get: { key: ruleOf(keyFrom) },
   range: { start: bound, end: bound, limit: integer(1, MAX_RANGE_LIMIT), reverse: trueOrFalse },
 };
-
-/** Checks the options of a range and adds the defaults. Throws `RAFT_INVALID_COMMAND`. */
-export function rangeQuery(range: RangeOptions): RangeQuery {
-  const problems = validateOptions("range", range, keyQueries.range);
-  if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
-  const { start, end, limit = 100, reverse = false } = range;
-  return { type: "range", start, end, limit, reverse };
-}

@@ -9,7 +9,8 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
-import type { Expiry, RangeOptions } from "./keys.ts";
+import type { Expiry } from "./keys.ts";
+import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid } from "./values.ts";
 import type { JobOptions, MessageOptions, QueueDefinition } from "./new-jobs.ts";
 import type { Plain } from "./plain-data.ts";
@@ -45,14 +46,10 @@ export interface CommandTable<Value> extends TableReader<Value> {
 
 /** A table within a query. All reads of one query show the same log index. */
 export interface QueryTable<Value> extends TableReader<Value> {
-  /** Resolves with keys and their values, in the order of the keys. A result with fewer than `limit` keys has the whole range. */
-  range(options?: TableRangeOptions): Promise<{ key: string; value: Value }[]>;
-}
-
-/** Selects keys of a table. */
-export interface TableRangeOptions extends RangeOptions {
-  /** The beginning of all keys. Default `""`. */
-  readonly prefix?: string | undefined;
+  /** Resolves with a page of keys and their values. */
+  range(range?: RangeOptions): Promise<RangePage<{ key: string; value: Value }>>;
+  /** Delivers the keys and values of all pages. */
+  scan(range?: ScanOptions): AsyncIterableIterator<{ key: string; value: Value }>;
 }
 
 /** The jobs that a command can add. They take effect together with its writes. */

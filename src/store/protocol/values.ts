@@ -130,8 +130,11 @@ export function isWellFormed(value: unknown): value is string {
   return typeof value === "string" && value.isWellFormed();
 }
 
-/** Returns a text that is greater than every key with this prefix, and less than all later keys. */
+/** Returns the exclusive end of the keys with this prefix. */
 export function endOfPrefix(prefix: string): string {
+  const last = prefix.charCodeAt(prefix.length - 1);
+  // From here on, the next code unit can be a lone surrogate, or none at all.
+  if (last < 0xd7ff) return prefix.slice(0, -1) + String.fromCharCode(last + 1);
   return prefix.padEnd(MAX_KEY_LENGTH + 1, "\uffff");
 }
 

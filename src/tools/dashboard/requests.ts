@@ -113,11 +113,9 @@ const MAX_PREVIEW = 200;
 
 /** Lists keys that begin with `prefix`, after the key `after`. */
 async function listKeys(client: KvClient, prefix: string, after: string): Promise<KeyPage> {
-  const start = after === "" ? prefix : `${after}\0`;
-  const { entries, more } = await client.range({ start, limit: PAGE });
-  const matching = entries.filter(({ key }) => key.startsWith(prefix));
-  const keys = matching.map(({ key, value, index }) => shownKey(key, value, index, MAX_PREVIEW));
-  return { keys, hasMore: more && matching.length === entries.length };
+  const { entries, more } = await client.range({ prefix, after, limit: PAGE });
+  const keys = entries.map(({ key, value, index }) => shownKey(key, value, index, MAX_PREVIEW));
+  return { keys, hasMore: more };
 }
 
 /** Returns a key with its whole value, or `undefined` if it does not exist. */

@@ -5,17 +5,16 @@ import type { Timer } from "../../../raft/interfaces/clock.ts";
 import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { Reader } from "../../../raft/server/server.ts";
-import { checkOptions } from "../../../raft/util/check-options.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
 import type { VisitQuery } from "../state-machine.ts";
 import { MAX_SCANS } from "../scans.ts";
 import type { View } from "../views.ts";
-import { rangeQuery } from "../../protocol/keys.ts";
+import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
-import type { Machine, QueryTable, TableRangeOptions } from "../../protocol/machines.ts";
+import type { Machine, QueryTable } from "../../protocol/machines.ts";
 import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
-import { endOfPrefix, fromStored, MAX_KEY_LENGTH, textUpTo } from "../../protocol/values.ts";
+import { endOfPrefix, fromStored } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { Allowance } from "./allowance.ts";
 import { AsyncQueries } from "./async-queries.ts";
@@ -244,17 +243,15 @@ export class QueryRunner {
       throw rejection("RAFT_QUERY_FAILED", `${query.label} has ended, or took too long`);
     };
     const range: QueryTable<unknown>["range"] = async (options = {}) => {
-      const [open, keys] = [view(), rangeIn(prefix, options)];
+      const [open, keys] = [view(), rangeQuery(options, prefix)];
       const take = (value: StoredValue, key: string): void => this.#take(query, value, key);
-      const entries = await this.#inTurn(async () =>
-        query.hasEnded ? [] : open.range(keys, take),
+      const { entries, more } = await this.#inTurn(async () =>
+        query.hasEnded ? { entries: [], more: false } : open.range(keys, take),
       );
       // The member must get a turn between the ranges of a query.
       await timeLimit.pause();
-      return entries.map(([key, value]) => ({
-        key: key.slice(prefix.length),
-        value: fromStored(value),
-      }));
+      const found = entries.map(([key, value]) => ({ key, value: fromStored(value) }));
+      return pageOf(found, more, prefix);
     };
     return {
       get: (key) => {
@@ -269,17 +266,8 @@ export class QueryRunner {
         entries.catch(() => undefined);
         return entries;
       },
+      // The pages are small, because the query may stop early, and all that it reads counts for its limit.
+      scan: (options = {}) => allPages(options, 100, range),
     };
   }
-}
-
-/** Converts the range of a table to one of the store. Throws `RAFT_INVALID_COMMAND` or `RAFT_INVALID_OPTION`. */
-function rangeIn(table: string, options: TableRangeOptions): ReturnType<typeof rangeQuery> {
-  const { prefix = "", ...others } = options;
-  checkOptions({ prefix }, { prefix: textUpTo(MAX_KEY_LENGTH) });
-  const range = rangeQuery(others);
-  const [first, last] = [table + prefix, endOfPrefix(table + prefix)];
-  const start = table + (range.start ?? "");
-  const end = range.end === undefined ? last : table + range.end;
-  return { ...range, start: start > first ? start : first, end: end < last ? end : last };
 }

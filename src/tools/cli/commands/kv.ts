@@ -29,6 +29,8 @@ interface WriteFlags {
   readonly expectIndex?: number;
 }
 
+type Run = (work: (client: KvClient) => Promise<Answer | undefined>) => Promise<void>;
+
 const LOCAL = "read what the responding member has applied, which may be out of date";
 const NUMBER = "the value is a number";
 const JSON_VALUE = "the value is JSON: an object, an array, true, false or null";
@@ -39,8 +41,7 @@ export function kv(command: Command): void {
 
 A write is applied at most once, even if it is sent several times because a connection is lost. If the command cannot
 find out whether the write was applied, it says so. Put a key or a value that begins with a dash after --.`);
-  const run = (work: (client: KvClient) => Promise<Answer | undefined>): Promise<void> =>
-    call(parent.opts(), connect, work);
+  const run: Run = (work) => call(parent.opts(), connect, work);
   const ttl = integerOption("--ttl <MS>", TTL, { min: 1, max: MAX_KEY_TTL_MS });
   parent
     .command("get <KEY>")
@@ -63,7 +64,8 @@ find out whether the write was applied, it says so. Put a key or a value that be
   parent
     .command("delete <KEY>")
     .description("remove the key")
-    .action((key) => run((client) => remove(client, key)));
+    .option("--prefix", "remove all keys that begin with KEY, in parts")
+    .action((key, { prefix }) => run((client) => (prefix ? removeAll : remove)(client, key)));
   parent
     .command("cas <KEY> [VALUE]")
     .description("set the value if one of the --expect options holds, otherwise exit code 1")
@@ -79,6 +81,10 @@ find out whether the write was applied, it says so. Put a key or a value that be
     .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
+  addRangeAndWatch(parent, run);
+}
+
+function addRangeAndWatch(parent: ReturnType<typeof asClient>, run: Run): void {
   parent
     .command("range [START] [END]")
     .description("print the keys from START to END, without END itself, and their values")
@@ -88,6 +94,8 @@ find out whether the write was applied, it says so. Put a key or a value that be
         max: 1000,
       }),
     )
+    .option("--prefix <TEXT>", "print only the keys that begin with TEXT")
+    .option("--after <KEY>", "print the page that follows this key")
     .option("--reverse", "print the keys in descending order")
     .option("--local", LOCAL)
     .action((start, end, { local, ...rest }) =>
@@ -126,6 +134,11 @@ async function remove(client: KvClient, key: string): Promise<Answer> {
   return wasThere ? answer : { ...answer, text: `${answer.text}; the key did not exist` };
 }
 
+async function removeAll(client: KvClient, prefix: string): Promise<Answer> {
+  const count = await client.deletePrefix(prefix);
+  return { text: `removed keys: ${count}`, json: { prefix, count } };
+}
+
 async function compareAndSet(
   client: KvClient,
   key: string,
@@ -144,12 +157,17 @@ async function range(
   keys: Parameters<KvClient["range"]>[0],
   isLocal = false,
 ): Promise<Answer> {
-  const { index, entries, more } = await client.range(keys, consistencyOf(isLocal));
+  const { index, entries, next, more } = await client.range(keys, consistencyOf(isLocal));
   const lines = entries.map(({ key, value }) => tabbed(key, textOf(value)));
-  if (more) lines.push("(more keys follow: raise --limit, or continue with another START)");
-  const found = entries.map((entry) => ({ key: entry.key, ...versionedJson(entry) }));
+  if (more)
+    lines.push(`(more keys follow: continue with --after ${visible(JSON.stringify(next))})`);
+  const found = entries.map((entry) => ({
+    key: entry.key,
+    ...versionedJson(entry),
+    expiresInMs: entry.expiresInMs,
+  }));
   const text = lines.length === 0 ? undefined : lines.join("\n");
-  return { text, json: { entries: found, more, index } };
+  return { text, json: { entries: found, next: next ?? null, more, index } };
 }
 
 /** Prints events until Ctrl-C. */

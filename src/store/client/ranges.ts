@@ -1,0 +1,77 @@
+/** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is that of a table or empty. */
+
+import { callRules } from "../../raft/client/calls.ts";
+import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import { checkOptions, format } from "../../raft/util/check-options.ts";
+import { MAX_RANGE_LIMIT } from "../protocol/keys.ts";
+import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
+import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
+import type { KvEntry } from "../protocol/results.ts";
+import type { KvValue } from "../protocol/values.ts";
+import type { StoreCalls } from "./calls.ts";
+import { decoded } from "./keys.ts";
+
+/** The result of `range`. A page has fewer keys than its `limit` if it would exceed about 256 KiB. */
+export interface KvRange<Value = KvValue> extends RangePage<KvEntry<Value>> {
+  /** The page reflects all writes up to this log index. */
+  readonly index: LogIndex;
+}
+
+export async function readRange(
+  store: StoreCalls,
+  base: string,
+  range: RangeOptions,
+  options: ReadOptions | undefined,
+): Promise<KvRange> {
+  const { index, answer } = await store.ask(rangeQuery(range, base), options);
+  return { index, ...pageOf(answer.entries.map(decoded), answer.more, base) };
+}
+
+export function scanRange(
+  store: StoreCalls,
+  base: string,
+  range: ScanOptions,
+  options: ReadOptions | undefined,
+): AsyncIterableIterator<KvEntry<KvValue>> {
+  return allPages(range, MAX_RANGE_LIMIT, (page) => readRange(store, base, page, options));
+}
+
+/** Deletes all parts of a prefix. Returns the number of keys. */
+export async function deletePrefix(
+  store: StoreCalls,
+  base: string,
+  prefix: string,
+  options: CallOptions = {},
+): Promise<number> {
+  let [total, after] = [0, undefined as string | undefined];
+  do {
+    const { count, next } = await deletePart(store, base, prefix, after, options);
+    [total, after] = [total + count, next];
+  } while (after !== undefined);
+  return total;
+}
+
+/** Deletes one page of the keys with a prefix, in one transaction. */
+export async function deletePart(
+  store: StoreCalls,
+  base: string,
+  prefix: string,
+  after: string | undefined,
+  options: CallOptions = {},
+): Promise<{ readonly count: number; readonly next: string | undefined }> {
+  checkOptions(options, callRules);
+  // A missing variable must not delete the whole store.
+  if (typeof prefix !== "string" || base + prefix === "")
+    throw rejection(
+      "RAFT_INVALID_COMMAND",
+      `the prefix must be a text that is not empty, not ${format(prefix)}`,
+    );
+  const query = rangeQuery({ prefix, after, limit: MAX_RANGE_LIMIT }, base);
+  const { entries, more } = (await store.ask(query, { ...options, consistency: "linearizable" }))
+    .answer;
+  const then = entries.map(({ key }) => ({ type: "delete", key }) as const);
+  if (then.length > 0) await store.call({ type: "transaction", when: [], then, else: [] }, options);
+  return { count: then.length, next: pageOf(entries, more, base).next };
+}

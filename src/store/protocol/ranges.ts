@@ -1,0 +1,88 @@
+/** The one form of a range, which clients, tables and the queries of machines share. */
+
+import { rejection } from "../../raft/errors.ts";
+import { optional, validateOptions } from "../../raft/util/check-options.ts";
+import { keyQueries } from "./keys.ts";
+import type { RangeQuery } from "./keys.ts";
+import { endOfPrefix, MAX_KEY_LENGTH, textUpTo } from "./values.ts";
+
+/**
+ * Selects keys in the order of their UTF-16 code units. A key must fit all options that are given. Like a key, a text must not contain a
+ * lone surrogate.
+ */
+export interface ScanOptions {
+  /** The beginning of all keys. */
+  readonly prefix?: string | undefined;
+  /** Lowest key, inclusive. */
+  readonly start?: string | undefined;
+  /** Upper end of the range, exclusive. */
+  readonly end?: string | undefined;
+  /** The value of `next` in the previous page of the same range. */
+  readonly after?: string | undefined;
+  /** Whether the keys come in descending order. Default false. */
+  readonly reverse?: boolean | undefined;
+}
+
+/** Selects a page of keys. */
+export interface RangeOptions extends ScanOptions {
+  /** Maximum number of keys in the page, from 1 to 1000. Default 100. */
+  readonly limit?: number | undefined;
+}
+
+/** A page of a range. */
+export interface RangePage<Entry> {
+  /** The keys and their values, in the requested order. */
+  readonly entries: readonly Entry[];
+  /** Pass it as `after` to get the next page. It is the last key of this page, or `undefined` at the end of the range. */
+  readonly next: string | undefined;
+  /** Whether there is a next page. */
+  readonly more: boolean;
+}
+
+const { limit: _, ...withoutLimit } = keyQueries.range;
+const text = optional(textUpTo(MAX_KEY_LENGTH));
+const scanRules = { prefix: text, after: text, ...withoutLimit };
+export const rangeRules = { ...scanRules, limit: keyQueries.range.limit };
+
+/** Returns the query for a range. Its keys are relative to the prefix `base`. Throws `RAFT_INVALID_COMMAND`. */
+export function rangeQuery(range: RangeOptions, base: string = ""): RangeQuery {
+  check(validateOptions("range", range, rangeRules));
+  const { prefix = "", after, limit = 100, reverse = false } = range;
+  const starts = [prefix, range.start, reverse || after === undefined ? undefined : `${after}\0`];
+  const ends = [range.end, reverse ? after : undefined];
+  const within = (keys: readonly (string | undefined)[]): string[] =>
+    keys.flatMap((key) => (key === undefined ? [] : base + key));
+  const last = base + prefix === "" ? [] : [endOfPrefix(base + prefix)];
+  // The default order of texts is that of the keys.
+  const [start, end] = [within(starts).toSorted().at(-1), [...within(ends), ...last].toSorted()[0]];
+  return { type: "range", start, end, limit, reverse };
+}
+
+/** Removes the prefix `base` from the keys. */
+export function pageOf<Entry extends { readonly key: string }>(
+  found: readonly Entry[],
+  more: boolean,
+  base: string = "",
+): RangePage<Entry> {
+  const entries = found.map((entry) => ({ ...entry, key: entry.key.slice(base.length) }));
+  return { entries, next: more ? entries.at(-1)?.key : undefined, more };
+}
+
+/** Yields the entries of all pages. It reads a page when the caller has taken all of the page before. */
+export async function* allPages<Entry>(
+  range: ScanOptions,
+  limit: number,
+  read: (range: RangeOptions) => Promise<RangePage<Entry>>,
+): AsyncGenerator<Entry, undefined> {
+  check(validateOptions("range", range, scanRules));
+  let { after } = range;
+  do {
+    const { entries, next } = await read({ ...range, after, limit });
+    yield* entries;
+    after = next;
+  } while (after !== undefined);
+}
+
+function check(problems: readonly string[]): void {
+  if (problems.length > 0) throw rejection("RAFT_INVALID_COMMAND", problems.join("; "));
+}
