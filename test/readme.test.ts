@@ -70,7 +70,7 @@ test("the README has at most 1,200 words", () => {
 });
 
 test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
-  const quote = /\]\((?:\.\.\/)?examples\/([\w-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
+  const quote = /\]\((?:\.\.\/)?examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
   for (const [, name = "", program = ""] of quotes) {
     // The examples run without a compiler, so they have no types. A quote can leave out what follows the imports.

@@ -1,0 +1,29 @@
+// Pages for an API, with a cursor.
+// docs/recipes.md explains it.
+
+import { testCluster } from "quorate/testing";
+
+async function ordersOf(user, cursor) {
+  const { entries, next } = await db.table("orders").range({
+    prefix: `${encodeURIComponent(user)}/`,
+    after: cursor && Buffer.from(cursor, "base64url").toString(),
+    reverse: true,
+    limit: 20,
+  });
+  const orders = entries.map(({ value }) => value);
+  return { orders, cursor: next && Buffer.from(next).toString("base64url") };
+}
+
+const db = await testCluster();
+const add = (user, number) => db.put(`orders/${user}/${String(number).padStart(8, "0")}`, number);
+for (let number = 1; number <= 45; number += 1) await add("ann", number);
+await add("bob", 46);
+
+let page;
+do {
+  page = await ordersOf("ann", page?.cursor);
+  console.log(`orders ${page.orders[0]} to ${page.orders.at(-1)}`);
+  await add("ann", 47);
+} while (page.cursor !== undefined);
+console.log("with a forged cursor:", (await ordersOf("ann", btoa("zzz"))).orders[0]);
+await db.close();
