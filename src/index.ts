@@ -102,12 +102,13 @@ export type {
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";
 export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./store/protocol/values.ts";
+export type { StandardSchema } from "./store/protocol/schemas.ts";
 export type { KvValue, Plain } from "./store/protocol/values.ts";
 
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
-export type { LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
+export type { DataIssue, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
 export type * from "./raft/interfaces/members.ts";
 export type { Verification } from "./raft/interfaces/verification.ts";

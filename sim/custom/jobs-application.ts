@@ -1,5 +1,6 @@
 /** Runs the machines, the handlers and the workload of a user of `quorate/sim` with the key-value store. */
 
+import { dataIn } from "../../src/store/protocol/plain-data.ts";
 import { fromStored } from "../../src/store/protocol/values.ts";
 import { messageOf } from "../../src/raft/errors.ts";
 import { prefixOfTable } from "../../src/store/protocol/machines.ts";
@@ -176,7 +177,7 @@ export class JobsApplication implements Application {
           return {
             queue,
             id,
-            data: JSON.parse(data) as unknown,
+            data: dataIn(data),
             reason,
             attempts: attempt,
             isSuperseded,

@@ -70,7 +70,7 @@ export interface StoreSeen<Model = undefined> {
 export type TablesSeen<Definition extends Machine> = {
   readonly [Name in keyof Definition["tables"]]: ReadonlyMap<
     string,
-    Definition["tables"][Name] extends TableDefinition<infer Value> ? Value : never
+    Definition["tables"][Name] extends TableDefinition<infer Value, unknown> ? Value : never
   >;
 };
 

@@ -1,9 +1,14 @@
-/** Returns whether two values of plain data (JSON types and bytes) are equal. A property that is `undefined` counts as missing. */
+/** Compares plain data. */
+
+import { isDate } from "node:util/types";
+
+/** Returns whether two values of plain data (JSON types, bytes and dates) are equal. A property that is `undefined` counts as missing. */
 export function deepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (Array.isArray(a) && Array.isArray(b)) return equalLists(a, b);
   if (!isRecord(a) || !isRecord(b)) return false;
   if (a instanceof Uint8Array && b instanceof Uint8Array) return Buffer.compare(a, b) === 0;
+  if (isDate(a) || isDate(b)) return isDate(a) && isDate(b) && a.getTime() === b.getTime();
   // All properties of `a` are also in `b`, so `b` has no others if it has equally many.
   let fields = 0;
   for (const name in a) {

@@ -70,11 +70,19 @@ export interface LeaderHint {
   readonly address: string;
 }
 
+/** A part of some data that does not fit its schema. */
+export interface DataIssue {
+  readonly message: string;
+  /** The names of the fields and the positions in arrays that lead to this part. */
+  readonly path: readonly (string | number)[];
+}
+
 /** Optional properties of a `RaftError`. */
 export interface RaftErrorOptions {
   readonly outcome?: Outcome | undefined;
   readonly leader?: LeaderHint | undefined;
   readonly cause?: unknown;
+  readonly issues?: readonly DataIssue[] | undefined;
 }
 
 /**
@@ -90,6 +98,8 @@ export class RaftError extends Error {
   readonly outcome: Outcome | undefined;
   /** With `RAFT_NOT_LEADER`: the member to ask instead, if known. */
   readonly leader: LeaderHint | undefined;
+  /** With `RAFT_INVALID_COMMAND`, if data does not fit its schema: the first 20 issues. */
+  declare readonly issues?: readonly DataIssue[];
 
   /** Creates an error, for example in a storage or a transport of your own. */
   constructor(code: RaftErrorCode, message: string, options: RaftErrorOptions = {}) {
@@ -98,6 +108,7 @@ export class RaftError extends Error {
     this.code = code;
     this.outcome = options.outcome;
     this.leader = options.leader;
+    if (options.issues !== undefined) this.issues = options.issues;
   }
 }
 

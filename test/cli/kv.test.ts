@@ -47,6 +47,24 @@ async function json(...args: readonly string[]): Promise<unknown> {
   return JSON.parse((await kv(...args, "--json")).stdout);
 }
 
+test("store rule 170: the output for a date can be written again, and jobs show the same form", async () => {
+  await using client = KvClient.connect(endpoints);
+  const [value, text] = [
+    { at: new Date(0) },
+    '{"at":{"$date":"1970-01-01T00:00:00.000Z","$bytes":null}}',
+  ];
+  await client.put("dated", value);
+  await client.queue("dated").enqueue(value, { id: "a" });
+
+  expect((await kv("get", "dated")).stdout).toBe(`${text}\n`);
+  await kv("put", "dated", `[${text}]`, "--json-value");
+  const shown = await quorate("jobs", "show", "dated", "a", "--json", "--endpoints", endpoints);
+
+  expect((await client.get("dated")).value).toEqual([value]);
+  expect(shown.stdout).toContain(`"data":${text}`);
+  await Promise.all([client.delete("dated"), client.queue("dated").remove()]);
+});
+
 test("a key can be read after it was put, until it is deleted", async () => {
   // In a process of its own, which must end.
   const put = new Program("kv", "put", "a key", "a value", "--endpoints", endpoints);

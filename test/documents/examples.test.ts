@@ -95,13 +95,13 @@ function errorsIn(
 }
 
 test("all examples in the documents compile as strict TypeScript", { timeout: 60_000 }, () => {
-  const wrong = ["```js", 'await db.put("at", new Date());', "```"].join("\n");
+  const wrong = ["```js", 'await db.put("at", new Map());', "```"].join("\n");
   const texts = documents.map((document) => [document, textOf(document)] as const);
 
   const errors = errorsIn([...texts, ["wrong.md", wrong]]).filter((line) => !line.startsWith(" "));
 
   // The planted mistake shows that the compiler knows the types.
-  expect(errors).toEqual([expect.stringMatching(/^wrong\.md:2: error .*'Date'/)]);
+  expect(errors).toEqual([expect.stringMatching(/^wrong\.md:2: error .*'Map</)]);
 });
 
 test("no example in the documents has a cast, or turns off the compiler", () => {

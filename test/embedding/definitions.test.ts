@@ -24,8 +24,8 @@ const seats = defineMachine("seats", {
       holds.set("A1", { user: 7 });
       // @ts-expect-error The job has the wrong data.
       enqueue(expiry, { seat: 7 });
-      // @ts-expect-error A date is not plain data.
-      enqueue("mail", { at: new Date() });
+      // @ts-expect-error A map is not plain data.
+      enqueue("mail", { at: new Map() });
       // @ts-expect-error Commands read single keys only.
       void holds.range;
     },
@@ -47,10 +47,10 @@ test("the types of calls follow from the definition (embedding rule 8)", () => {
   const onlyCommands = defineMachine("m", { commands: { one: () => 1 } });
   expectTypeOf<keyof MachineClient<typeof onlyCommands>>().toEqualTypeOf<"one">();
 
-  // @ts-expect-error A date is not plain data.
-  table<{ since: Date }>();
+  // @ts-expect-error A set is not plain data.
+  table<{ since: Set<Date> }>();
   // @ts-expect-error The argument is not plain data.
-  defineMachine("m", { commands: { at: (_, date: Date) => date.getTime() } });
+  defineMachine("m", { commands: { at: (_, url: URL) => url.href } });
   // @ts-expect-error The result is not plain data.
   defineMachine("m", { queries: { all: async () => new Map<string, number>() } });
   // @ts-expect-error An argument without a type could never be passed.

@@ -25,7 +25,7 @@ const shop = defineMachine("shop", {
     reserve({ holds, enqueue }, seat: string, user: string) {
       enqueue(mail, { seat });
       if (holds.has(seat))
-        throw Object.assign(new RangeError("taken"), { statusCode: 409, when: new Date() });
+        throw Object.assign(new RangeError("taken"), { statusCode: 409, when: new Map() });
       holds.set(seat, { user });
     },
     note({ holds }, seat: string, text: string) {
@@ -254,7 +254,7 @@ describe("commands", () => {
   });
 
   test("arguments and results must be plain data (embedding rule 8)", async () => {
-    const odd = untyped({ date: () => ({ at: new Date() }) });
+    const odd = untyped({ date: () => ({ at: new Date(NaN) }) });
     const client = await start(() => ({ machines: [shop, odd] }));
     const { echo } = client.use(shop);
     const value = { bytes: Uint8Array.of(1), list: [null, true] };

@@ -54,6 +54,32 @@ async function violationOf(options: SimulateStoreOptions): Promise<SimulationErr
   throw new Error(`expected a violation, got ${JSON.stringify(found)}`);
 }
 
+test("store rule 170: commands, invariants and dead letters of a simulation have dates", async () => {
+  const diary = defineMachine("diary", {
+    tables: { days: table<Date>() },
+    commands: {
+      note({ days, enqueue }, at: Date) {
+        days.set(String(at instanceof Date), new Date());
+        enqueue("late", at);
+      },
+    },
+  });
+  const seen = new Set<unknown>();
+
+  await simulate({
+    ...SHORT,
+    runs: 1,
+    machines: [diary],
+    jobs: { late: (job) => job.deadLetter("late") },
+    workload: ({ db }) => db.use(diary).note(new Date(5)),
+    atEnd({ tables, deadLetters }) {
+      seen.add(tables(diary).days.get("true") instanceof Date).add(deadLetters[0]?.data);
+    },
+  });
+
+  expect([...seen]).toEqual([true, new Date(5)]);
+});
+
 test("a check in a query before a write in a command is found, and the error shows the calls and how to replay them", async () => {
   const error = await violationOf({
     runs: 5,

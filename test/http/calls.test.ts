@@ -50,6 +50,8 @@ test("keys with any characters and all kinds of values arrive unchanged in both 
     [new Uint8Array(), { bytes: "" }],
     [false, { value: false }],
     [null, { value: null }],
+    [new Date(-1), { value: { $date: "1969-12-31T23:59:59.999Z", $bytes: null } }],
+    [{ $date: "1970-01-01T00:00:00.000Z" }, { value: { $date: "1970-01-01T00:00:00.000Z" } }],
     [
       { list: [bytes, "12345678901234567891"], $bytes: 1, bytes: "x" },
       { value: { list: [{ $bytes: "AP/+" }, "12345678901234567891"], $$bytes: 1, bytes: "x" } },
@@ -301,12 +303,29 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
   expect(entries).toBe(0);
   expect(await front.post("machines/call", reserve)).toMatchObject({
     status: 422,
-    body: { code: "TAKEN", outcome: "rejected", message: "taken", fields: { owner: "ann" } },
+    body: {
+      code: "TAKEN",
+      outcome: "rejected",
+      message: "taken",
+      fields: { owner: "ann", cause: { $error: true, name: "RangeError", message: "full" } },
+    },
   });
   expect(await front.post("machines/call", { machine: "none", name: "x" })).toMatchObject({
     status: 422,
     body: { message: expect.stringContaining("does not know the machine") as string },
   });
+});
+
+test("store rule 170: a date can have any offset, and an invalid one is refused", async () => {
+  const { front, client } = await start();
+  const put = ($date: unknown) =>
+    front.post("keys/put", { key: "k", value: [{ $date, $bytes: null }] });
+
+  await put("2030-01-31T13:00:00.000123+01:00");
+
+  for (const invalid of ["2030-02-30T00:00:00Z", "2030-01-31T12:00:00", 5])
+    expect(await put(invalid)).toMatchObject({ status: 400 });
+  expect((await client.get("k")).value).toEqual([new Date("2030-01-31T12:00Z")]);
 });
 
 test("a caller cannot use the lease of another client, although the client of the server is an operator (http rule 14)", async () => {

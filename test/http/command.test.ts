@@ -128,7 +128,8 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
     startServer(address),
   ]);
   const lease = await front.grant();
-  await idle.call("keys/put", { key: "k", value: 1, lease });
+  const value = { at: { $date: "2030-01-31T12:00:00.000Z", $bytes: null } };
+  await idle.call("keys/put", { key: "k", value, lease });
   const { after } = await front.call("watch/next", { key: "k" });
   const file = join(folder, "backup");
   expect((await quorate("backup", file, "--endpoints", address)).code).toBe(0);
@@ -138,7 +139,7 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   await launch("new");
 
   const { index: _, ...state } = await front.call("watch/next", { key: "k", after });
-  expect(state).toMatchObject({ type: "state", changes: [{ key: "k", value: 1 }] });
+  expect(state).toMatchObject({ type: "state", changes: [{ key: "k", value }] });
   const put = { type: "put", key: "k", value: 2, lease };
   for (const [name, body] of [
     ["leases/renew", { lease }],

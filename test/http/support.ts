@@ -25,7 +25,11 @@ export const seats = defineMachine("seats", {
   commands: {
     reserve({ owners }, seat: string, user: string) {
       const owner = owners.get(seat);
-      if (owner !== undefined) throw Object.assign(new Error("taken"), { code: "TAKEN", owner });
+      if (owner !== undefined)
+        throw Object.assign(new Error("taken", { cause: new RangeError("full") }), {
+          code: "TAKEN",
+          owner,
+        });
       owners.set(seat, user);
       return user;
     },

@@ -22,37 +22,118 @@ const plain = <Data extends Plain<Data>>(data?: Data): Data | undefined => data;
 /** Calls that are only compiled. */
 type Calls = (client: KvClient) => unknown;
 
-test("only plain data is accepted as a value, and as the type of a table, a queue or a topic", () => {
+type Json = string | number | Json[] | { [field: string]: Json };
+type Tree = { readonly at: Date; readonly children: readonly Tree[] };
+declare const BRAND: unique symbol;
+
+class Account {
+  readonly #secret = 1;
+  readonly id = this.#secret;
+}
+
+test("store rule 172: a type compiles only if it comes back as it is", () => {
   plain<Mail[] | null>();
   plain<KvValue>();
-  plain({ tuple: [1, "a"] as const, bytes: Buffer.of(1) });
-  // @ts-expect-error A Date, deep inside.
-  plain({ a: { b: [new Date()] } });
+  plain<Json>();
+  plain<Tree>();
+  plain<Record<string, Date | undefined>>();
+  plain<{ a: unknown; b: any; c: unknown[]; name: string; message: string }>();
+  plain<{ id: string & { __brand: "id" }; readonly [BRAND]: () => void }>();
+  plain({ tuple: [1, "a"] as const, bytes: Uint8Array.of(1), flag: true as boolean });
+  // @ts-expect-error A Buffer comes back as a Uint8Array.
+  plain<Buffer | null>();
+  // @ts-expect-error A Buffer, deep inside.
+  plain<{ a: { b?: Buffer[] } }>();
+  // @ts-expect-error A subclass of Date.
+  plain<Date & { zone: string }>();
+  // @ts-expect-error An array with further fields.
+  plain<RegExpExecArray>();
+  // @ts-expect-error Undefined in an array.
+  plain<{ all: (string | undefined)[] }>();
+  // @ts-expect-error Undefined in a tuple.
+  plain<[string, undefined]>();
+  // @ts-expect-error No value.
+  plain<string | undefined>();
   // @ts-expect-error A Map.
   plain(new Map<string, string>());
+  // @ts-expect-error A Set.
+  plain<{ tags: ReadonlySet<string> }>();
+  // @ts-expect-error An error.
+  plain<{ error: Error }>();
+  // @ts-expect-error A class with a private field.
+  plain(new Account());
+  // @ts-expect-error A class with methods.
+  plain(new URL("https://example.com"));
+  // @ts-expect-error Other numbers than bytes.
+  plain(new Int16Array());
   // @ts-expect-error A function.
   plain(() => 1);
   // @ts-expect-error A bigint.
   plain({ a: 1n });
   // @ts-expect-error A promise that was not awaited.
   plain(Promise.resolve(1));
-  // @ts-expect-error A Date in the data of jobs.
-  defineQueue<{ due?: Date }>("late");
+});
+
+test("store rule 172: each place that declares a type checks it, and a write without a type accepts a Buffer", () => {
+  const tables = { rows: tableOf<Mail>() };
+  defineQueue<Tree, { at: Date } | undefined>("q");
+  defineQueue<Tree, void>("q");
+  defineMachine("m", {
+    tables,
+    queries: { all: ({ rows }, ids: string[]) => ids.map((id) => rows.get(id) ?? null) },
+  });
+  defineMachine("m", {
+    tables,
+    // @ts-expect-error A missing row would be undefined.
+    queries: { all: ({ rows }, ids: string[]) => ids.map((id) => rows.get(id)) },
+  });
+  defineMachine("m", {
+    // @ts-expect-error The command would get a Uint8Array.
+    commands: { hex: (_, id: string, bytes: Buffer) => id + bytes.toString("hex") },
+  });
+  // @ts-expect-error A Buffer.
+  tableOf<Buffer>();
+  // @ts-expect-error A Map in the data of jobs.
+  defineQueue<{ due?: Map<string, Date> }>("late");
+  // @ts-expect-error A Map in their results.
+  defineQueue<Mail, Map<string, Date>>("late");
   assertType<Calls>((client) => [
-    // @ts-expect-error A Date.
-    client.put("k", { at: new Date() }),
+    client.put("k", { at: new Date(), bytes: Buffer.of(1) }),
+    client.table<Mail>("t").put("k", { to: "ann", attachment: Buffer.of(1) }),
+    <Value extends Plain<Value>>(value: Value) => [
+      client.put("k", value),
+      client.table<Value>("t"),
+    ],
+    // @ts-expect-error A Map.
+    client.put("k", { at: new Map() }),
     // @ts-expect-error No value.
     client.put("k", undefined),
-    // @ts-expect-error A Date.
-    client.table<{ at: Date }>("t"),
-    // @ts-expect-error A Date.
-    client.queue<{ at: Date }>("q"),
-    // @ts-expect-error A Date.
-    client.topic<{ at: Date }>("t"),
-    // @ts-expect-error A Date.
-    client.transaction((tx) => tx.enqueue("q", { at: new Date() })),
-    // @ts-expect-error A Date.
-    client.schedule("s", { cron, queue: "q", data: { at: new Date() } }),
+    // @ts-expect-error A Buffer.
+    client.table<{ at: Buffer }>("t"),
+    // @ts-expect-error A Buffer.
+    client.queue<{ at: Buffer }>("q"),
+    // @ts-expect-error A Buffer as the result.
+    client.queue<Mail, Buffer>("q"),
+    // @ts-expect-error A Buffer.
+    client.topic<{ at: Buffer }>("t"),
+    // @ts-expect-error A Map.
+    client.transaction((tx) => tx.enqueue("q", { at: new Map() })),
+    // @ts-expect-error A Map.
+    client.schedule("s", { cron, queue: "q", data: { at: new Map() } }),
+  ]);
+});
+
+test("store rule 172: a handler returns the result that its queue declares, or chooses another end", () => {
+  assertType<Calls>((client) => [
+    client
+      .queue<number, string>("q")
+      .work(async (job) => (job.data > 0 ? "ok" : job.retryAfter(1))),
+    client.queue<number, string>("q").work((job) => job.deadLetter("no")),
+    client.queue<number, void>("q").work(async () => {}),
+    // @ts-expect-error `result` would resolve with undefined.
+    client.queue<number, string>("q").work(async () => {}),
+    // @ts-expect-error `result` could resolve with undefined.
+    client.queue<number, string>("q").work((job) => (job.data > 0 ? "ok" : undefined)),
   ]);
 });
 

@@ -201,7 +201,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   }
 }
 
-/** Freezes all arrays and objects in a value. Bytes cannot be frozen. */
+/** Freezes all arrays and objects in a value. Bytes and dates cannot be frozen. */
 function frozen(value: unknown): unknown {
   if (!isObject(value) || value instanceof Uint8Array) return value;
   for (const part of Object.values(value)) frozen(part);

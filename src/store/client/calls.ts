@@ -20,6 +20,7 @@ import {
   isPlain,
 } from "../protocol/commands.ts";
 import type { KvCommand, KvResult, ResultOf } from "../protocol/commands.ts";
+import { hasDate, WITH_DATES } from "../protocol/dates.ts";
 import { fullQueueText } from "../protocol/job-operations.ts";
 import type { JobTarget } from "../protocol/job-operations.ts";
 import { ADDED, FULL, UPDATED } from "../protocol/results.ts";
@@ -94,6 +95,14 @@ const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
   "leave",
 ] as const);
 
+/** The timeline in which the members have accepted a date of each client. From then on, commands with dates can share log entries. */
+const datesAccepted = new WeakMap<Calls, string>();
+
+/** Returns whether this has a date, and the cluster may still have format version 1. */
+function mayBeEarly(calls: Calls, item: unknown): boolean {
+  return datesAccepted.get(calls) !== calls.timeline && hasDate(item);
+}
+
 export function storeCalls(
   calls: Calls,
   encode: (command: KvCommand) => Uint8Array = encodeCommand,
@@ -115,6 +124,24 @@ export function storeCalls(
         return Promise.reject(error);
       }
     };
+  const call: StoreCalls["call"] = (given, options, rules, timeline) =>
+    orReject(() => {
+      const bytes = encode(given);
+      if (!mayBeEarly(calls, given))
+        return propose(calls, given, bytes, deliver, options, rules, timeline);
+      const command = { ...given, ...WITH_DATES };
+      return propose(calls, command, encode(command), deliver, options, rules, timeline);
+    });
+  /** Members of version 0.2.0 ignore unknown fields of a query. So a command without an effect finds out whether they know dates. */
+  const askMachine = async (query: MachineQuery, options: ReadOptions | undefined) => {
+    const { signal, timeoutMs, consistency } = options ?? {};
+    const check = () => call({ type: "get", key: "_dates", ...WITH_DATES }, { signal, timeoutMs });
+    if (mayBeEarly(calls, query)) await check();
+    const answered = await calls.read(query, acceptFor(query), options);
+    // A local read must work without a leader, and its result is correct anyway.
+    if (consistency !== "local" && mayBeEarly(calls, answered.answer)) await check();
+    return answered;
+  };
   return {
     get timeline() {
       return calls.timeline;
@@ -122,15 +149,18 @@ export function storeCalls(
     get hasAnswered() {
       return calls.hasAnswered;
     },
-    call: (command, options, rules, timeline) =>
-      orReject(() => propose(calls, command, encode(command), deliver, options, rules, timeline)),
+    call,
     get: (key, convert, options) =>
       orReject(() => {
         machineQueryFrom({ type: "get", key });
         return calls.read(key, acceptValue(convert), options);
       }),
     ask: (query, options) =>
-      orReject(() => calls.read(machineQueryFrom(query), acceptFor(query), options)),
+      orReject(() => {
+        machineQueryFrom(query);
+        const isOpen = query.type === "call" && datesAccepted.get(calls) !== calls.timeline;
+        return isOpen ? askMachine(query, options) : calls.read(query, acceptFor(query), options);
+      }),
     wait: (query, options, timeline) =>
       orReject(() => calls.poll(machineQueryFrom(query), acceptFor(query), options, timeline)),
   };
@@ -165,8 +195,10 @@ function propose<Result>(
   let deadline: number | undefined;
   const accept = (index: LogIndex, value: unknown): Applied<Result> | Promise<Applied<Result>> => {
     const { status } = value as KvResult;
-    if (status !== "invalid-command")
+    if (status !== "invalid-command") {
+      if ("needs" in command) datesAccepted.set(calls, calls.timeline);
       return deliver(command, { index, result: detached(value as Result) });
+    }
     deadline ??= clock.now() + Math.min(MAX_REPEATING_MS, options?.timeoutMs ?? Infinity);
     // A second `report-stacks` would come after the ends of its jobs.
     if (clock.now() >= deadline || command.type === "report-stacks")
@@ -180,7 +212,8 @@ function propose<Result>(
 
 /**
  * Returns a function that sends a plain put without options. That is the most frequent call, and it needs little of `propose`: every
- * member knows the command, and its result is always "ok". The function throws `RAFT_INVALID_COMMAND`.
+ * member knows the command, and its result is always "ok". The function throws `RAFT_INVALID_COMMAND`. It returns `undefined` if the
+ * value has a date that the members may refuse.
  */
 export function plainPuts(calls: Calls) {
   const loop = loopOf(calls.settings.clock);
@@ -189,7 +222,12 @@ export function plainPuts(calls: Calls) {
       ? loop.admit({ index, status: "ok", previous: undefined } as const)
       : Promise.reject(refusalError("invalid-command"));
   return (key: string, value: StoredValue) =>
-    calls.propose(encodePlainPut(key, value), accept, undefined, undefined, { packer: PUTS, key });
+    mayBeEarly(calls, value)
+      ? undefined
+      : calls.propose(encodePlainPut(key, value), accept, undefined, undefined, {
+          packer: PUTS,
+          key,
+        });
 }
 
 const PUTS: Packer = {
@@ -209,6 +247,7 @@ const JOBS: Packer = {
 
 /** Returns the conditions of a command that can share a log entry with others. */
 function packingOf(command: KvCommand): WriteConditions | undefined {
+  if ("needs" in command) return undefined;
   if (command.type === "put" && isPlain(command)) return { packer: PUTS, key: command.key };
   return command.type === "enqueue" ? { packer: JOBS, key: command.id } : undefined;
 }

@@ -19,8 +19,10 @@ import type { Expectation, KvOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { KvValue, Plain } from "../protocol/values.ts";
-import type { Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
+import type { KvValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
+import type { InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
+import { parserOf } from "../protocol/schemas.ts";
+import type { StandardSchema } from "../protocol/schemas.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
@@ -29,7 +31,7 @@ import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
-import { JobIds, nameOf } from "../protocol/new-jobs.ts";
+import { JobIds } from "../protocol/new-jobs.ts";
 import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
@@ -218,12 +220,16 @@ export class KvClient implements AsyncDisposable {
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
    * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue` and `MAX_VALUE_LENGTH`).
    */
-  put<Value extends Plain<Value>>(
+  put<Value extends Writable<Value>>(
     key: string,
     value: Value,
     options?: PutOptions,
   ): Promise<KvWrite> {
-    if (options === undefined) return orReject(() => this.#putPlain(key, stored(value)));
+    if (options === undefined)
+      return orReject(
+        () =>
+          this.#putPlain(key, stored(value)) ?? this.#write({ type: "put", key, value }, options),
+      );
     return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
   }
 
@@ -236,7 +242,7 @@ export class KvClient implements AsyncDisposable {
    * Sets the key to `value`, or deletes it if `value` is `undefined`, but only if its current state matches `expected`.
    * Otherwise `status` is `"mismatch"`, and `previous` is the current value. The key can expire as with `put`.
    */
-  compareAndSet<Expected extends Plain<Expected>, Value extends Plain<Value>>(
+  compareAndSet<Expected extends Writable<Expected>, Value extends Writable<Value>>(
     key: string,
     expected: Expectation<Expected>,
     value: Value | undefined,
@@ -291,19 +297,22 @@ export class KvClient implements AsyncDisposable {
    * ```
    */
   table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value>;
-  /** Returns a table of a machine, with the type of its definition. Writes to it bypass the commands of the machine. */
+  /** Returns a table whose writes are checked by a schema, like those of `table(schema)` in a machine. */
+  table<Value extends Plain<Value>, Input = Value>(
+    name: string,
+    schema: StandardSchema<Input, Value>,
+  ): KvTable<Value, Input>;
+  /** Returns a table of a machine, with the type and the schema of its definition. Writes to it bypass the commands of the machine. */
   table<Definition extends Machine, Name extends keyof Definition["tables"] & string>(
     machine: Definition,
     name: Name,
-  ): KvTable<ValueIn<Definition["tables"][Name]>>;
-  table(owner: string | Machine, name?: string): KvTable<unknown> {
-    return new KvTable(
-      this,
-      this.#calls,
-      this.#store,
-      this.#leases.settings.logger,
-      name === undefined ? (owner as string) : nameIn(owner, name),
-    );
+  ): KvTable<ValueIn<Definition["tables"][Name]>, InputIn<Definition["tables"][Name]>>;
+  table(owner: string | Machine, second?: string | StandardSchema): KvTable<unknown> {
+    const [name, parse] =
+      typeof second === "string"
+        ? [nameIn(owner, second), (owner as Machine).tables[second]?.parse]
+        : [owner as string, parserOf(second)];
+    return new KvTable(this, this.#calls, this.#store, this.#leases.settings.logger, { name, parse });
   }
 
   /**
@@ -367,7 +376,7 @@ export class KvClient implements AsyncDisposable {
    * await db.use(seats).reserve("A1", "ann");
    * ```
    *
-   * If a command or a query throws, the call rejects with an error that has its `name`, `message` and plain fields, and the `outcome`
+   * If a command or a query throws, the call rejects with an error that has its `name`, `message`, `cause` and fields, and the `outcome`
    * `"rejected"`. Its `code` is `RAFT_COMMAND_FAILED` unless it has its own. Otherwise calls reject like writes and reads, and with
    * `RAFT_INVALID_COMMAND` if the leader does not know them.
    */
@@ -486,11 +495,11 @@ export class KvClient implements AsyncDisposable {
    */
   queue(name: string): KvQueue;
   /** Returns a queue whose jobs have a type: that of the result of `defineQueue`, or the type argument. */
-  queue<Data extends Plain<Data>, Result = unknown>(
-    queue: QueueDefinition<Data, Result> | string,
-  ): KvQueue<Data, Result>;
+  queue<Data extends Plain<Data>, Result extends PlainResult<Result> = unknown, Output = Data>(
+    queue: QueueDefinition<Data, Result, Output> | string,
+  ): KvQueue<Data, Result, Output>;
   queue(queue: Named): KvQueue {
-    return new KvQueue(this.#leases, this.#ids, nameOf(queue));
+    return new KvQueue(this.#leases, this.#ids, queue);
   }
 
   /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
@@ -537,7 +546,10 @@ export class KvClient implements AsyncDisposable {
    * wall clocks of the members. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
    * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
    */
-  schedule<Data extends Plain<Data>>(name: string, options: ScheduleOptions<Data>): Promise<void> {
+  schedule<Data extends Writable<Data>>(
+    name: string,
+    options: ScheduleOptions<Data>,
+  ): Promise<void> {
     return setSchedule(this.#store, name, options);
   }
 

@@ -502,21 +502,24 @@ export class LeasedKey {
   }
 
   /**
-   * Sets the value. Resolves when this has succeeded or the lease is lost. Never rejects. Gives up when `ending` has aborted, unless the
-   * key may exist: only its log index allows to delete it.
+   * Sets the value. Resolves when this has succeeded or the lease is lost. Rejects only with `RAFT_FORMAT_VERSION`. Gives up when
+   * `ending` has aborted, unless the key may exist: only its log index allows to delete it.
    */
-  set(value: StoredValue, ending: AbortSignal): Promise<void> {
+  async set(value: StoredValue, ending: AbortSignal): Promise<void> {
     let mayExist = false;
+    let refusal: unknown;
     const put = async ({ signal }: Scope): Promise<void> => {
       try {
         const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
         this.#index = writeFrom(await this.#lease.calls.call(command, { signal }), command).index;
       } catch (error) {
         mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
-        throw error;
+        if (!isRaftError(error, "RAFT_FORMAT_VERSION")) throw error;
+        refusal = error;
       }
     };
-    return this.#lease.insist(put, () => mayExist || !ending.aborted);
+    await this.#lease.insist(put, () => mayExist || !ending.aborted);
+    if (refusal !== undefined) throw refusal;
   }
 
   /** Returns whether the key was deleted, as far as the members answer. Never rejects. */
@@ -529,7 +532,7 @@ export class LeasedKey {
     }
   }
 
-  /** Deletes the key, unless another client has overwritten it. Like `set`, it never rejects. */
+  /** Deletes the key, unless another client has overwritten it. Never rejects. */
   async delete(): Promise<void> {
     const index = this.#index;
     if (index === undefined) return;

@@ -4,6 +4,7 @@ import { readRules } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { rejection } from "../../raft/errors.ts";
 import { checkOptions, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { errorWith } from "../protocol/error-fields.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
 import { machineRule } from "../protocol/machines.ts";
 import type { Machine, MachineClient } from "../protocol/machines.ts";
@@ -95,11 +96,7 @@ function methodOf(
 }
 
 function errorFrom(thrown: CallOutcome & { readonly type: "thrown" }, stack: string): Error {
-  const { name, message } = thrown;
-  const error = Object.defineProperty(new Error(message), "name", { value: name, writable: true });
-  error.stack = `${name}: ${message}${stack.replace(/^.*/, "")}`;
   const fields = thrown.fields === undefined ? {} : (fromStored(thrown.fields) as object);
   const all = { code: "RAFT_COMMAND_FAILED", ...fields, outcome: "rejected" };
-  // An assignment would give a field `__proto__` a special meaning.
-  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(all));
+  return errorWith(thrown.name, thrown.message, all, stack.replace(/^.*/, ""));
 }

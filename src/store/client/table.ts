@@ -9,8 +9,9 @@ import { format, isObject, must, oneOf, throwIfInvalid } from "../../raft/util/c
 import type { Expectation, Expiry } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import type { KvEntry } from "../protocol/results.ts";
-import { keyIn, prefixOfTable } from "../protocol/machines.ts";
+import { keyIn, outputFor, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
+import type { Parse } from "../protocol/schemas.ts";
 import { isKey } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
@@ -45,7 +46,7 @@ export interface TableWrites<Value> {
 }
 
 /** A table as the function of a transaction sees it. */
-export interface TableInTransaction<Value> extends TableWrites<Value> {
+export interface TableInTransaction<Value, Input = Value> extends TableWrites<Input> {
   /** Returns the value of a key, like `TransactionClient.get`. */
   get(key: string): Promise<Value | undefined>;
 }
@@ -68,10 +69,13 @@ const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && 
 
 /**
  * The keys of the store that begin with `NAME/`, whose values have one type. All keys in arguments and results are without this prefix, and
- * otherwise the methods work like those of `KvClient`. Only the compiler checks the type: other programs can write other values.
+ * otherwise the methods work like those of `KvClient`. If the table has a schema, a write stores its output, or rejects with
+ * `RAFT_INVALID_COMMAND` and `issues`. `Input` is the type that it accepts. Reads are not checked, and other programs can write other values.
  */
-export class KvTable<Value> {
+export class KvTable<Value, Input = Value> {
   readonly name: string;
+  /** @internal */
+  readonly parse: Parse | undefined;
   readonly #prefix: string;
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
@@ -88,10 +92,11 @@ export class KvTable<Value> {
     calls: Calls,
     store: StoreCalls,
     logger: Logger | undefined,
-    name: string,
+    { name, parse }: { readonly name: string; readonly parse: Parse | undefined },
   ) {
     throwIfInvalid(nameRule("the name of a table", name));
     this.name = name;
+    this.parse = parse;
     this.#prefix = `${name}/`;
     this.#keys = keys;
     this.#calls = calls;
@@ -121,12 +126,10 @@ export class KvTable<Value> {
   }
 
   /** Sets the value of a key, like `KvClient.put`. */
-  async put(key: string, value: Value, options?: PutOptions): Promise<KvWrite<Value>> {
-    return (await this.#keys.put(
-      keyIn(this.#prefix, key),
-      value as KvValue,
-      options,
-    )) as KvWrite<Value>;
+  async put(key: string, value: Input, options?: PutOptions): Promise<KvWrite<Value>> {
+    const full = keyIn(this.#prefix, key);
+    const output = outputFor(this, full, value) as KvValue;
+    return (await this.#keys.put(full, output, options)) as KvWrite<Value>;
   }
 
   /** Deletes a key, like `KvClient.delete`. */
@@ -143,16 +146,12 @@ export class KvTable<Value> {
   async compareAndSet(
     key: string,
     expected: Expectation<Value>,
-    value: Value | undefined,
+    value: Input | undefined,
     options?: PutOptions,
   ): Promise<KvWrite<Value>> {
-    const [before, after] = [expected as Expectation<KvValue>, value as KvValue | undefined];
-    return (await this.#keys.compareAndSet(
-      keyIn(this.#prefix, key),
-      before,
-      after,
-      options,
-    )) as KvWrite<Value>;
+    const [full, before] = [keyIn(this.#prefix, key), expected as Expectation<KvValue>];
+    const after = value === undefined ? undefined : (outputFor(this, full, value) as KvValue);
+    return (await this.#keys.compareAndSet(full, before, after, options)) as KvWrite<Value>;
   }
 
   /** Delivers the state of keys of the table, and then every change, like `KvClient.watch`. */

@@ -15,24 +15,18 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
-import { keyIn } from "../protocol/machines.ts";
+import { keyIn, outputFor } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { KvValue, Plain, StoredValue } from "../protocol/values.ts";
+import type { KvValue, StoredValue, Writable } from "../protocol/values.ts";
 import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
 import type { KvRead, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
-import type {
-  Named,
-  JobIds,
-  JobOptions,
-  MessageOptions,
-  QueueDefinition,
-} from "../protocol/new-jobs.ts";
+import type { Named, JobIds, JobOptions, MessageOptions, QueueOf } from "../protocol/new-jobs.ts";
 import { stored } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
@@ -45,7 +39,7 @@ import { expiryIn } from "../protocol/keys.ts";
  */
 export interface TransactionWrites {
   /** Sets the value of a key. Without an `expiry`, the key becomes permanent. */
-  put<Value extends Plain<Value>>(key: string, value: Value, expiry?: Expiry): void;
+  put<Value extends Writable<Value>>(key: string, value: Value, expiry?: Expiry): void;
   /** Deletes a key, if it exists. */
   delete(key: string): void;
   /** Appends to a string or to bytes, or creates the key. The writes fail if the value has another type or becomes too long. */
@@ -53,19 +47,19 @@ export interface TransactionWrites {
   /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. `ttlMs` applies only if this creates the key. */
   increment(key: string, by?: number, expiry?: Pick<Expiry, "ttlMs">): void;
   /** Adds a job to a queue, like `KvQueue.enqueue`. Returns its id. */
-  enqueue<Data extends Plain<Data>>(
-    queue: QueueDefinition<Data> | string,
+  enqueue<Data extends Writable<Data>>(
+    queue: QueueOf<Data> | string,
     data: Data,
     options?: JobOptions,
   ): string;
   /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. Returns the id of the jobs. */
-  publish<Data extends Plain<Data>>(
+  publish<Data extends Writable<Data>>(
     topic: Topic<Data> | string,
     data: Data,
     options?: MessageOptions,
   ): string;
   /** Returns the writes to a table. */
-  table<Value>(table: KvTable<Value>): TableWrites<Value>;
+  table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input>;
 }
 
 /** A `KvTopic`. */
@@ -121,9 +115,12 @@ export class CollectedWrites implements TransactionWrites {
     return operation.id;
   }
 
-  table<Value>(table: KvTable<Value>): TableWrites<Value> {
+  table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input> {
     return {
-      put: (key, value, expiry) => this.put(keyIn(`${table.name}/`, key), value, expiry),
+      put: (key, value, expiry) => {
+        const full = keyIn(`${table.name}/`, key);
+        this.put(full, outputFor(table, full, value), expiry);
+      },
       delete: (key) => this.delete(keyIn(`${table.name}/`, key)),
     };
   }
@@ -165,7 +162,7 @@ export interface TransactionClient extends TransactionWrites {
    */
   get(key: string): Promise<KvValue | undefined>;
   /** Returns a table, with the type of its values. */
-  table<Value>(table: KvTable<Value>): TableInTransaction<Value>;
+  table<Value, Input>(table: KvTable<Value, Input>): TableInTransaction<Value, Input>;
 }
 
 type KeyChange = Exclude<KvOperation, { readonly type: "get" }>;
@@ -343,7 +340,7 @@ class Attempt {
     const writesTo = this.#writes.table.bind(this.#writes);
     this.tx = Object.assign(this.#writes, {
       get: async (key: string) => this.#get(key),
-      table: <Value>(table: KvTable<Value>): TableInTransaction<Value> => ({
+      table: <Value, Input>(table: KvTable<Value, Input>): TableInTransaction<Value, Input> => ({
         ...writesTo(table),
         get: async (key) => (await this.#get(keyIn(`${table.name}/`, key))) as Value | undefined,
       }),

@@ -4,8 +4,9 @@ import { isUtf8 } from "node:buffer";
 import type { Fields } from "../../raft/codec/rules.ts";
 import { messageOf, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
-import { textOf } from "../protocol/plain-data.ts";
-import type { KvValue } from "../protocol/plain-data.ts";
+import { dateFor, dateIn, textOf } from "../protocol/plain-data.ts";
+import { orInvalid } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
 import { format, isObject, oneOf } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 
@@ -158,7 +159,10 @@ const AS_GIVEN = { isSorted: false, maxLength: Infinity };
 
 /** Plain data. */
 export const data: Shape<KvValue> = {
-  schema: { description: 'Any JSON. Bytes within it are {"$bytes": "BASE64"}.' },
+  schema: {
+    description:
+      'Any JSON. Bytes within it are {"$bytes": "BASE64"}, and a date is {"$date": "2030-01-31T12:00:00Z", "$bytes": null}.',
+  },
   read: (name, json) => dataFrom(name, json, 0) as KvValue,
   write: (value): unknown =>
     isObject(value) ? JSON.parse(textOf("the value", value, AS_GIVEN) ?? "") : value,
@@ -167,12 +171,8 @@ export const data: Shape<KvValue> = {
 export const date: Shape<Date> = {
   schema: { type: "string", format: "date-time" },
   read(name, json) {
-    // Without an offset, the moment would depend on the time zone of the server.
-    const [moment = "", day = ""] =
-      (typeof json === "string" && /^(\d{4}-\d\d-\d\d)T[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.exec(json)) ||
-      [];
-    // JavaScript reads 30 February as a day in March.
-    if (Date.parse(moment) >= 0 && new Date(day).toJSON().startsWith(day)) return new Date(moment);
+    const moment = dateIn(json);
+    if (moment !== undefined && moment.getTime() >= 0) return moment;
     throw invalid(`${name} must be a date such as "2030-01-31T12:00:00Z", not ${format(json)}`);
   },
   write: (value) => value.toJSON(),
@@ -229,6 +229,8 @@ function dataFrom(name: string, json: unknown, depth: number): unknown {
   if (Array.isArray(json)) return json.map((item) => dataFrom(name, item, depth + 1));
   const entries = Object.entries(json);
   if (Object.hasOwn(json, "$bytes")) {
+    const moment = orInvalid(() => dateFor(json), `${name}: `);
+    if (moment !== undefined) return moment;
     if (entries.length === 1) return bytesIn(`$bytes in ${name}`, json["$bytes"]);
     throw invalid(`an object with $bytes in ${name} must have no other field`);
   }

@@ -26,7 +26,7 @@ import { integer, optional } from "../../raft/util/check-options.ts";
 import { encode, malformed } from "../../raft/codec/msgpack.ts";
 import { readText, readValue } from "../../raft/codec/msgpack-reader.ts";
 import type { Reading } from "../../raft/codec/msgpack-reader.ts";
-import { arrayOf, pack, unpack, variants } from "../../raft/codec/rules.ts";
+import { appended, arrayOf, pack, unpack, variants } from "../../raft/codec/rules.ts";
 import { MAX_PACKED_CALLS } from "../../raft/protocol/sessions.ts";
 import { adviceIn, command, commandIn, declarationOf, resultOf } from "./declarations.ts";
 import type { CommandIn, Declarations, ResultIn } from "./declarations.ts";
@@ -140,7 +140,8 @@ const NUMBER_BYTES = 8;
 /** An origin beyond this counts as unknown, so that all sums are safe integers. */
 const MAX_ORIGIN = 2 ** 50;
 
-const commandRule = commandIn(commands);
+/** `needs` is the format version that the data of the command needs; see `dates.ts`. Fields of later format versions must follow it. */
+const commandRule = commandIn(commands, { needs: appended(integer(2)) });
 
 const LENIENT: Reading = { isLenient: true };
 const STRICT: Reading = { isLenient: false };
@@ -195,8 +196,9 @@ export function screenCommand(payload: Uint8Array): KvCommand | undefined {
 }
 
 /** Returns whether a put has no options. Only such a put can be a part of a pack. */
-export function isPlain({ previous, ttlMs, lease, keepTtl }: KvCommand<"put">): boolean {
-  return previous !== true && (ttlMs ?? lease ?? keepTtl) === undefined;
+export function isPlain(put: KvCommand<"put">): boolean {
+  const { previous, ttlMs, lease, keepTtl } = put;
+  return previous !== true && (ttlMs ?? lease ?? keepTtl) === undefined && !("needs" in put);
 }
 
 /** Does the same as `encodeCommand` for a plain put, in less time. */
@@ -368,6 +370,7 @@ const NO_OPERATIONS: readonly TransactionOperation[] = [];
 export function versionIn(table: Declarations, given: KvCommand): number {
   const { since: declared = 1 } = declarationOf(table, given);
   let since = typeof declared === "number" ? declared : declared(given);
+  if ("needs" in given) since = Math.max(since, Number(given.needs));
   for (const operation of operationsIn(given)) since = Math.max(since, versionIn(table, operation));
   return since;
 }

@@ -58,9 +58,14 @@ export function declarationOf(
   return table[type] as Declaration;
 }
 
-/** Requires one of the commands in a table. */
-export function commandIn<Table extends Declarations>(table: Table): Rule<CommandIn<Table>> {
-  const all = Object.entries(table).map(([type, { fields }]) => [type, fields] as const);
+/** Requires one of the commands in a table. The fields `last` follow those of each command. */
+export function commandIn<Table extends Declarations>(
+  table: Table,
+  last?: Rules,
+): Rule<CommandIn<Table>> {
+  const all = Object.entries(table).map(
+    ([type, { fields }]) => [type, { ...fields, ...last }] as const,
+  );
   const rule = refined(variants<Record<string, Rules>>(Object.fromEntries(all)), (given) =>
     declarationOf(table, given).problem?.(given),
   );

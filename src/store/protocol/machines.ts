@@ -1,5 +1,6 @@
 /** Defines machines: the tables, commands and queries of an application. The types of their calls follow from the definition. */
 
+import { rejection } from "../../raft/errors.ts";
 import {
   anyFunction,
   checkOptions,
@@ -12,19 +13,29 @@ import type { Rule } from "../../raft/util/check-options.ts";
 import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid } from "./values.ts";
-import type { JobOptions, MessageOptions, QueueDefinition } from "./new-jobs.ts";
-import type { Plain } from "./plain-data.ts";
+import type { JobOptions, MessageOptions, QueueOf } from "./new-jobs.ts";
+import type { Plain, PlainResult, Writable } from "./plain-types.ts";
+import { parserOf } from "./schemas.ts";
+import type { Parse, StandardSchema } from "./schemas.ts";
 
 declare const VALUE: unique symbol;
 
-/** The type of the values in a table of a machine. */
-export interface TableDefinition<Value = unknown> {
-  /** Exists only for the compiler. */
+declare const INPUT: unique symbol;
+
+/** The type of the values in a table of a machine. `Input` is the type that its schema accepts. */
+export interface TableDefinition<Value = unknown, Input = Value> {
+  /** These two exist only for the compiler. */
   readonly [VALUE]: Value;
+  readonly [INPUT]: Input;
+  /** @internal */
+  readonly parse?: Parse | undefined;
 }
 
 /** The type of the values in a table. */
-export type ValueIn<Table> = Table extends TableDefinition<infer Value> ? Value : never;
+export type ValueIn<Table extends TableDefinition> = Table[typeof VALUE];
+
+/** The type of the values that can be written to a table. */
+export type InputIn<Table extends TableDefinition> = Table[typeof INPUT];
 
 type TableDefinitions = Readonly<Record<string, TableDefinition>>;
 
@@ -37,9 +48,9 @@ interface TableReader<Value> {
 }
 
 /** A table within a command. Reads show the command's own writes. */
-export interface CommandTable<Value> extends TableReader<Value> {
-  /** Stores a copy of the value. Without an `expiry`, the key becomes permanent. */
-  set(key: string, value: Value, expiry?: Omit<Expiry, "lease">): void;
+export interface CommandTable<Value, Input = Value> extends TableReader<Value> {
+  /** Stores a copy of the value, or the output of the table's schema. Without an `expiry`, the key becomes permanent. */
+  set(key: string, value: Input, expiry?: Omit<Expiry, "lease">): void;
   /** Has no effect if the key does not exist. */
   delete(key: string): void;
 }
@@ -55,13 +66,13 @@ export interface QueryTable<Value> extends TableReader<Value> {
 /** The jobs that a command can add. They take effect together with its writes. */
 export interface CommandJobs {
   /** Adds a job to a queue. Returns its id. */
-  readonly enqueue: <Data extends Plain<Data>>(
-    queue: QueueDefinition<Data> | string,
+  readonly enqueue: <Data extends Writable<Data>>(
+    queue: QueueOf<Data> | string,
     data: Data,
     options?: JobOptions,
   ) => string;
   /** Adds a job to each queue that is subscribed to a topic. Returns their id. */
-  readonly publish: <Data extends Plain<Data>>(
+  readonly publish: <Data extends Writable<Data>>(
     topic: string,
     data: Data,
     options?: MessageOptions,
@@ -70,7 +81,7 @@ export interface CommandJobs {
 
 /** The first argument of a command. It can only be used until the command returns. */
 export type CommandContext<Tables extends TableDefinitions> = CommandJobs & {
-  readonly [Name in keyof Tables]: CommandTable<Tables[Name][typeof VALUE]>;
+  readonly [Name in keyof Tables]: CommandTable<ValueIn<Tables[Name]>, InputIn<Tables[Name]>>;
 };
 
 /** The first argument of a query. */
@@ -115,14 +126,18 @@ type Checked<All, CanWait> = {
     context: never,
     ...all: infer Given
   ) => infer Value
-    ? [
-        IsPlain<Given[number]>,
-        IsPlain<CanWait extends true ? Awaited<Value> : Value>,
-      ] extends true[]
-      ? Typed<Given>
-      : "arguments and results must be plain data, and a command must not be async"
+    ? IsPlain<Given[number]> extends false
+      ? `each argument must be ${PlainData}`
+      : IsPlain<CanWait extends true ? Awaited<Value> : Value> extends true
+        ? Typed<Given>
+        : Value extends (CanWait extends true ? never : PromiseLike<unknown>)
+          ? "a command must not be async"
+          : `the result must be ${PlainData}`
     : never;
 };
+
+type PlainData =
+  "plain data: use null instead of undefined in an array, Uint8Array instead of Buffer, and no Map, Set, class or bigint";
 
 /** An argument without a type is `never`. The compiler would only complain at its callers. */
 type Typed<Given extends readonly unknown[]> = true extends {
@@ -135,11 +150,7 @@ type Typed<Given extends readonly unknown[]> = true extends {
   ? "each argument after the first one needs a type"
   : unknown;
 
-type IsPlain<Data> = unknown extends Data
-  ? true
-  : Data extends Plain<Data> | undefined | void
-    ? true
-    : false;
+type IsPlain<Data> = [Data] extends [PlainResult<Data>] ? true : false;
 
 /** Marks the results of `defineMachine`, also those of another copy of the package. */
 const MARK = Symbol.for("quorate.machine");
@@ -155,8 +166,16 @@ const RESERVED_CALLS = ["then", "toJSON", ...Object.getOwnPropertyNames(Object.p
 const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish"];
 
 /** Declares a table of a machine, whose values have the type `Value`. Its keys are strings. */
-export function table<Value extends Plain<Value>>(): TableDefinition<Value> {
-  return {} as TableDefinition<Value>;
+export function table<Value extends Plain<Value>>(): TableDefinition<Value>;
+/**
+ * Declares a table whose writes are checked by a schema. It stores the output of the schema, and reads are not checked. A write that does not
+ * fit throws `RAFT_INVALID_COMMAND` with `issues`. Throws `RAFT_INVALID_OPTION`.
+ */
+export function table<Value extends Plain<Value>, Input = Value>(
+  schema: StandardSchema<Input, Value>,
+): TableDefinition<Value, Input>;
+export function table(schema?: StandardSchema): TableDefinition {
+  return { parse: parserOf(schema) } as TableDefinition;
 }
 
 /**
@@ -228,6 +247,19 @@ export function prefixOfTable(machine: Pick<Machine, "name">, name: string): str
 export function keyIn(prefix: string, key: unknown): string {
   // The first check keeps `undefined` from becoming a part of a valid key.
   return orInvalid(() => keyFrom(prefix + keyFrom(key)), `${prefix}: `);
+}
+
+/** Returns the value that a table stores for the data of a write. Throws `RAFT_INVALID_COMMAND`. */
+export function outputFor(
+  { parse }: Pick<TableDefinition, "parse">,
+  key: string,
+  data: unknown,
+): unknown {
+  if (parse === undefined) return data;
+  const output = parse(`the value of ${format(key)}`, data);
+  if (output !== undefined) return output;
+  // `compareAndSet` would delete the key.
+  throw rejection("RAFT_INVALID_COMMAND", `the schema of ${format(key)} has returned undefined`);
 }
 
 function isMachine(value: unknown): value is Machine {

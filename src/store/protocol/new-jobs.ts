@@ -1,6 +1,5 @@
 /** Converts what an application passes to `enqueue` and `publish` into operations: the data becomes JSON text, and each job gets an id. */
 
-import { isDate } from "node:util/types";
 import { rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import {
@@ -16,21 +15,31 @@ import { randomHex } from "../../raft/util/random.ts";
 import { limitRules, MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobOperation, JobPriority } from "./job-operations.ts";
 import { MAX_REPORT_LENGTH } from "./jobs.ts";
-import { textOf } from "./plain-data.ts";
-import type { Plain } from "./plain-data.ts";
+import { dataIn, isValidDate, textOf } from "./plain-data.ts";
+import type { Plain, PlainResult } from "./plain-types.ts";
+import { parserOf } from "./schemas.ts";
+import type { InputOf, OutputOf, Parse, StandardSchema } from "./schemas.ts";
 import { orInvalid } from "./values.ts";
 
 declare const DATA: unique symbol;
 
 declare const RESULT: unique symbol;
 
-/** The name of a queue, and the types of the data and the results of its jobs. */
-export interface QueueDefinition<Data, Result = unknown> {
+declare const OUTPUT: unique symbol;
+
+/** The name of a queue, and the types of the data and the results of its jobs. `Output` is the data that its schema passes to handlers. */
+export interface QueueDefinition<Data, Result = unknown, Output = Data> {
   readonly name: string;
-  /** These two exist only for the compiler. */
+  /** These three exist only for the compiler. */
   readonly [DATA]: (data: Data) => Data;
   readonly [RESULT]: Result;
+  readonly [OUTPUT]: Output;
+  /** @internal */
+  readonly parse?: Parse | undefined;
 }
+
+/** The definition of a queue with this data, whatever its handlers get and return. */
+export type QueueOf<Data> = QueueDefinition<Data, unknown, unknown>;
 
 /** The definition of a queue that accepts this data, and perhaps other data. */
 export interface QueueFor<Data> {
@@ -39,7 +48,7 @@ export interface QueueFor<Data> {
 }
 
 /** A queue or a topic with any data, or its name. */
-export type Named = string | { readonly name: string };
+export type Named = string | { readonly name: string; readonly parse?: Parse | undefined };
 
 /**
  * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs, and with a second type the values
@@ -50,11 +59,31 @@ export type Named = string | { readonly name: string };
  * await db.queue(mail).enqueue({ order: 7 });
  * ```
  */
-export function defineQueue<Data extends Plain<Data>, Result = unknown>(
+export function defineQueue<Data extends Plain<Data>, Result extends PlainResult<Result> = unknown>(
   name: string,
-): QueueDefinition<Data, Result> {
+): QueueDefinition<Data, Result>;
+/**
+ * Defines a queue whose data is checked by a schema. A job that does not fit is rejected with `RAFT_INVALID_COMMAND` and `issues`. The queue
+ * stores the input of the schema. A worker checks it again, and its handler gets the output. If it does not fit there, the attempt fails.
+ */
+export function defineQueue<
+  Schema extends StandardSchema,
+  Result extends PlainResult<Result> = unknown,
+>(
+  name: string,
+  schema: Schema & StandardSchema<Plain<InputOf<Schema>>, unknown>,
+): QueueDefinition<InputOf<Schema>, Result, OutputOf<Schema>>;
+export function defineQueue(name: string, schema?: StandardSchema): Named {
   throwIfInvalid(queueRule("the name of a queue", name));
-  return Object.freeze({ name }) as QueueDefinition<Data, Result>;
+  return Object.freeze({ name, parse: parserOf(schema) });
+}
+
+/** Returns the text of the data of a job. Throws like `jsonFrom`, and if the data does not fit the schema of the queue. */
+export function dataFor(queue: Named, data: unknown): string {
+  const text = jsonFrom("data", data);
+  // The schema must see what the worker will get: for example, a field that is `undefined` is absent.
+  if (isObject(queue)) queue.parse?.(`the data for the queue ${format(queue.name)}`, dataIn(text));
+  return text;
 }
 
 /** Returns the name of a queue or a topic. The caller checks it. */
@@ -94,7 +123,8 @@ export interface JobOptions {
 /** Adds a job to a queue, as a part of a transaction. */
 export interface KvEnqueue extends JobOptions {
   readonly type: "enqueue";
-  readonly queue: string;
+  /** A name, or a result of `defineQueue`. Only the second has a schema. */
+  readonly queue: Named;
   /** Plain data of at most 16 KiB as JSON text. */
   readonly data: unknown;
 }
@@ -141,19 +171,22 @@ export function enqueueOperation(
   ids: Pick<JobIds, "next">,
 ): EnqueueOperation {
   checkOptions(options, jobRules);
-  return jobOperation({ ...options, type: "enqueue", queue: nameOf(queue), data }, ids);
+  return jobOperation({ ...options, type: "enqueue", queue, data }, ids);
 }
 
 /** Converts an operation, and chooses the id of a job that has none. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
 export function jobOperation(operation: KvEnqueue, ids: Pick<JobIds, "next">): EnqueueOperation;
 export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation;
 export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation {
-  const data = jsonFrom("data", operation.data);
+  const data = dataFor(
+    operation.type === "enqueue" ? operation.queue : operation.topic,
+    operation.data,
+  );
   const id = operation.id ?? ids.next();
   const nonce = id === operation.id ? ids.next() : undefined;
   if (operation.type === "publish") return { ...operation, id, data, nonce };
-  const { type, queue, key, group, priority, delayMs } = operation;
-  const [at, limits] = [timeOf(operation.at), limitsOf(operation)];
+  const { type, key, group, priority, delayMs } = operation;
+  const [queue, at, limits] = [nameOf(operation.queue), timeOf(operation.at), limitsOf(operation)];
   return { type, queue, id, data, key, group, priority, delayMs, at, nonce, limits };
 }
 
@@ -165,12 +198,12 @@ function limitsOf({ maxAttempts, backoff, attemptTimeoutMs }: JobOptions): JobLi
 /** Converts the option `at` to milliseconds since 1970. Throws `RAFT_INVALID_COMMAND`. */
 export function timeOf(at: unknown): number | undefined {
   if (at === undefined) return undefined;
-  if (isDate(at) && Number.isFinite(at.getTime())) return at.getTime();
+  if (isValidDate(at)) return at.getTime();
   throw rejection("RAFT_INVALID_COMMAND", `at must be a valid Date, not ${format(at)}`);
 }
 
 /**
- * Returns the text of plain data, which `dataIn` parses. Throws `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, and
+ * Returns the text of plain data, which `dataIn` parses. Throws `RAFT_INVALID_COMMAND` if it contains other values, such as a `Map`, and
  * `RAFT_TOO_LARGE` if it has more than 16,384 bytes. `name` is the name of the value in the error message.
  */
 export function jsonFrom(name: string, value: unknown): string {

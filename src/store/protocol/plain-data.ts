@@ -1,39 +1,16 @@
 /**
- * Plain data, which is JSON and bytes: its types and its text. Values of the store and the data of jobs are plain data.
+ * The text of plain data, which is JSON, bytes and dates. Values of the store and the data of jobs are plain data.
  *
  * The text is JSON, in which bytes are `{"$bytes":"BASE64"}`. A field that an application has named `$bytes`, `$$bytes` and so on gets one
  * more `$`. This is no serialization library, because conditions compare the text, so it must not change with a dependency.
+ *
+ * A date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`. The second field tells it from an object with a field `$date`, which
+ * version 0.2.0 has stored as it is. That version never wrote such a `$bytes`, and refused it over HTTP.
  */
 
+import { isDate } from "node:util/types";
 import { format, isObject } from "../../raft/util/check-options.ts";
-
-/**
- * A value of the store: a string, a finite number, a boolean, `null`, bytes, or an array or an object without a class that consists of such
- * values. A field that is `undefined` is absent. The empty string and `null` are values, so they differ from a key that does not exist.
- */
-export type KvValue =
-  Scalar | readonly KvValue[] | { readonly [field: string]: KvValue | undefined };
-
-type Scalar = string | number | boolean | null | Uint8Array;
-
-/**
- * A constraint for type parameters: `Data extends Plain<Data>` accepts plain data, and refuses types that contain a `Date`, a `Map`, a function
- * or a `bigint`. Unlike `KvValue`, it accepts interfaces. Fields of the type `unknown` are only checked at run time.
- */
-export type Plain<Data> =
-  | Scalar
-  // All functions have this symbol.
-  | (PlainFields<Data> & object & { readonly [Symbol.hasInstance]?: never });
-
-type PlainFields<Data> = { [Field in keyof Data]: PlainField<Data[Field]> };
-
-type PlainField<Data> = unknown extends Data
-  ? Data
-  : Data extends KvValue | undefined
-    ? Data
-    : Data extends ((...all: never) => unknown) | bigint | symbol
-      ? never
-      : PlainFields<Data>;
+import type { KvValue } from "./plain-types.ts";
 
 /** Options for `textOf`. */
 interface TextOptions {
@@ -49,6 +26,12 @@ const MAX_DEPTH = 100;
 const BYTES = "$bytes";
 const LIKE_BYTES = /^\$+bytes$/;
 
+/** The end of each date in a result of `textOf`, and of nothing else: within a string, the quotes would be escaped. */
+export const END_OF_DATE = ',"$bytes":null}';
+
+/** RFC 3339, and the years with six digits of `toISOString`. Without an offset, the moment would depend on the time zone of the process. */
+const MOMENT = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d)$/;
+
 /** The tokens of JSON (RFC 8259). */
 const STRING = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
 const NUMBER = String.raw`-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?`;
@@ -59,7 +42,7 @@ const ONLY_BYTES = new RegExp(String.raw`\{"\$bytes":${STRING}\}`, "y");
 
 /**
  * Returns the text of plain data, or `undefined` if it is too long. Throws a `TypeError` with the path of anything that would arrive changed,
- * such as a `Date`. The path begins with `name`.
+ * such as a `Map`. The path begins with `name`.
  */
 export function textOf(name: string, data: unknown, options: TextOptions): string | undefined {
   const parents: object[] = [];
@@ -78,11 +61,14 @@ export function textOf(name: string, data: unknown, options: TextOptions): strin
       return add(JSON.stringify(item));
     if (item instanceof Uint8Array)
       return item.length <= options.maxLength && add(`{"${BYTES}":"${base64Of(item)}"}`);
-    if (!isPlainObject(item))
-      return fail(`must be plain data (JSON or bytes), not ${format(item)}`);
+    if (!isPlainObject(item) && !isValidDate(item))
+      return fail(`must be plain data (JSON, bytes or a Date), not ${format(item)}`);
     if (parents.includes(item)) return fail("contains itself");
-    if (parents.push(item) > MAX_DEPTH)
+    if (parents.length === MAX_DEPTH)
       throw new TypeError(`${name} has more than ${MAX_DEPTH} nested arrays and objects`);
+    // Subclasses can print their own time zone.
+    if (isDate(item)) return add(`{"$date":"${dateAt(item.getTime()).toJSON()}"${END_OF_DATE}`);
+    parents.push(item);
     const fits = Array.isArray(item) ? writeArray(item) : writeObject(item);
     parents.pop();
     return fits;
@@ -115,8 +101,8 @@ export function textOf(name: string, data: unknown, options: TextOptions): strin
 }
 
 /**
- * Parses the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. A field `__proto__` is a field like any other. Throws a
- * `SyntaxError` if the text is not JSON, has more than 100 nested arrays and objects, or has a number that is not finite, such as 1e999.
+ * Reverses `valueToJson`. A field `__proto__` is a field like any other. Throws a `SyntaxError` if the text is not JSON, has more than 100
+ * nested arrays and objects, an invalid date, or a number that is not finite, such as 1e999.
  */
 export function valueFromJson(text: string): KvValue {
   // A reviver of `JSON.parse` would be several times slower, and would recurse without a limit.
@@ -139,10 +125,37 @@ export function dataIn(text: string): KvValue {
 
 /**
  * Returns whether `valueFromJson` accepts the text, and would also do so with the fields that it ignores. Creates no objects: for the values of
- * one command, that could block the leader for longer than an election timeout.
+ * one command, that could block the leader for longer than an election timeout. It does not check dates, because an invalid one harms no reader.
  */
 export function isDataText(text: string): boolean {
   return afterSpace(text, afterValue(text, 0, 1)) === text.length;
+}
+
+/** Returns the date in a text such as "2030-01-31T12:00:00Z", or `undefined` if it is invalid. */
+export function dateIn(text: unknown): Date | undefined {
+  const [moment, day] = (typeof text === "string" && MOMENT.exec(text)) || [];
+  if (moment === undefined || day === undefined) return undefined;
+  const date = dateAt(moment);
+  // JavaScript reads 30 February as a day in March.
+  return isValidDate(date) && dateAt(day).getUTCDate() === Number(day.slice(-2)) ? date : undefined;
+}
+
+/** Returns the date for which an object of parsed JSON stands, if it has that form. Throws a `SyntaxError` if the date is invalid. */
+export function dateFor(item: Readonly<Record<string, unknown>>): Date | undefined {
+  if (item[BYTES] !== null || !("$date" in item)) return undefined;
+  const date = dateIn(item["$date"]);
+  if (date !== undefined && Object.keys(item).length === 2) return date;
+  throw new SyntaxError(`a date must have the form {"$date":"2030-01-31T12:00:00Z"${END_OF_DATE}`);
+}
+
+/** Returns whether this is a `Date` with a time. It can come from another realm, or from the fake timers of a test. */
+export function isValidDate(value: unknown): value is Date {
+  return isDate(value) && !Number.isNaN(value.getTime());
+}
+
+function dateAt(moment: number | string): Date {
+  // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
+  return new Date(moment);
 }
 
 /** Returns the position after the value at `start`, whose level is `depth`. If it is invalid, the position is beyond the end. */
@@ -174,7 +187,7 @@ function after(token: RegExp, text: string, at: number): number {
   return token.test(text) ? token.lastIndex : Infinity;
 }
 
-/** Checks parsed JSON, and converts its bytes. Changes `item`, whose level is `depth`. */
+/** Checks parsed JSON, and converts its bytes and dates. Changes `item`, whose level is `depth`. */
 function revived(item: unknown, hasBytes: boolean, depth: number): unknown {
   if (item === Infinity || item === -Infinity) throw new SyntaxError("a number is too large");
   if (!isObject(item)) return item;
@@ -190,6 +203,8 @@ function revived(item: unknown, hasBytes: boolean, depth: number): unknown {
     for (const field in item) revived(item[field], hasBytes, depth + 1);
     return item;
   }
+  const date = dateFor(item);
+  if (date !== undefined) return date;
   return Object.fromEntries(
     Object.entries(item).map(([field, value]) => [
       LIKE_BYTES.test(field) ? field.slice(1) : field,
@@ -203,7 +218,7 @@ function base64Of({ buffer, byteOffset, length }: Uint8Array): string {
 }
 
 /** Returns whether this is an array or an object without a class. It can come from another realm, such as a `vm` context. */
-function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
   if (!isObject(value)) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return Array.isArray(value) || prototype === null || Object.getPrototypeOf(prototype) === null;

@@ -4,9 +4,9 @@ import { messageOf, rejection } from "../../raft/errors.ts";
 import { format, isObject, must } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 import { dataIn, textOf } from "./plain-data.ts";
-import type { KvValue } from "./plain-data.ts";
+import type { KvValue } from "./plain-types.ts";
 
-export type { KvValue, Plain } from "./plain-data.ts";
+export type { KvValue, Plain, PlainResult, Writable } from "./plain-types.ts";
 
 /**
  * A value as commands, tables and results hold it. Strings, numbers and bytes stand for themselves. All other data is a text that members
@@ -14,7 +14,7 @@ export type { KvValue, Plain } from "./plain-data.ts";
  */
 export type StoredValue = string | number | Uint8Array | StoredText;
 
-/** An array, an object, a boolean or `null`. This is an interface, so that the compiler does not take it for a `KvValue`. */
+/** An array, an object, a date, a boolean or `null`. This is an interface, so that the compiler does not take it for a `KvValue`. */
 interface StoredText {
   /** See `plain-data.ts`. */
   readonly json: string;
@@ -62,7 +62,10 @@ export function fromStored(stored: StoredValue): KvValue {
   return stored instanceof Uint8Array ? new Uint8Array(stored) : dataIn(stored.json);
 }
 
-/** Returns the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}`. Throws a `TypeError` if it is not plain data. */
+/**
+ * Returns the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}` and a date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`.
+ * Throws a `TypeError` if it is not plain data.
+ */
 export function valueToJson(value: KvValue): string {
   return textOf("value", value, { isSorted: true, maxLength: Infinity }) ?? "";
 }

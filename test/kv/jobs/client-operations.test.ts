@@ -39,30 +39,34 @@ class Order {
 }
 
 const INVALID: readonly (readonly [name: string, data: unknown, message: string])[] = [
-  ["undefined", undefined, "data must be plain data (JSON or bytes), not undefined"],
+  ["undefined", undefined, "data must be plain data (JSON, bytes or a Date), not undefined"],
   [
     "undefined in an array",
     { a: [undefined] },
-    "data.a[0] must be plain data (JSON or bytes), not undefined",
+    "data.a[0] must be plain data (JSON, bytes or a Date), not undefined",
   ],
-  ["a hole in an array", holed, "data[1] must be plain data (JSON or bytes), not undefined"],
   [
-    "a Date",
-    { due: new Date(0) },
-    "data.due must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z",
+    "a hole in an array",
+    holed,
+    "data[1] must be plain data (JSON, bytes or a Date), not undefined",
+  ],
+  [
+    "an invalid Date",
+    { due: new Date(NaN) },
+    "data.due must be plain data (JSON, bytes or a Date), not Invalid Date",
   ],
   [
     "a function",
     { a: [() => 1] },
-    "data.a[0] must be plain data (JSON or bytes), not [Function (anonymous)]",
+    "data.a[0] must be plain data (JSON, bytes or a Date), not [Function (anonymous)]",
   ],
-  ["NaN", { n: NaN }, "data.n must be plain data (JSON or bytes), not NaN"],
-  ["a bigint", 1n, "data must be plain data (JSON or bytes), not 1n"],
-  ["a Map", { m: new Map() }, "data.m must be plain data (JSON or bytes), not Map(0) {}"],
+  ["NaN", { n: NaN }, "data.n must be plain data (JSON, bytes or a Date), not NaN"],
+  ["a bigint", 1n, "data must be plain data (JSON, bytes or a Date), not 1n"],
+  ["a Map", { m: new Map() }, "data.m must be plain data (JSON, bytes or a Date), not Map(0) {}"],
   [
     "an instance of a class",
     { order: new Order() },
-    "data.order must be plain data (JSON or bytes), not Order",
+    "data.order must be plain data (JSON, bytes or a Date), not Order",
   ],
   ["a cycle", cycle, "data.list[0].again contains itself"],
 ];

@@ -330,7 +330,7 @@ test("store rule 64: a step that reads a result that could not be recorded fails
   world.work(saga([date, step("next", { run: (_, { results }) => results["date"] })]));
   await world.enqueue("a");
   await clock.advance(1_000);
-  const reason = `the step "date" has no result: the result.at must be plain data (JSON or bytes), not 1970-01-01T00:00:00.000Z`;
+  const reason = `the step "date" has no result: the result.at must be plain data (JSON, bytes or a Date), not 1970-01-01T00:00:00.000Z`;
   expect(events).toContain(`failed a 1 ${reason}`);
   expect(events).toContain(`failed a 2 ${reason}`);
   expect(steps).toEqual(["date", "next", "next", "undo next", "undo date"]);

@@ -4,21 +4,27 @@ import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { fromStored, sameValue, toStored } from "../../../src/store/protocol/values.ts";
+import { testCluster } from "../../../src/store/testing/index.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 
-const field = fc.oneof(fc.constantFrom("$bytes", "$$bytes", "json", "__proto__", "1"), fc.string());
+const field = fc.oneof(
+  fc.constantFrom("$bytes", "$$bytes", "$date", "json", "__proto__", "1"),
+  fc.string(),
+);
 const { data } = fc.letrec((tie) => ({
   data: fc.oneof(
     { maxDepth: 3 },
     fc.constantFrom(null, true, false, "", "AA==", '$bytes"', "\uFEFFü😀"),
     fc.double({ noNaN: true, noDefaultInfinity: true }).filter((each) => each !== 0),
     fc.uint8Array(),
+    fc.date({ noInvalidDate: true }),
+    fc.constantFrom("2030-01-31T12:00:00.000Z", ',"$bytes":null}'),
     fc.array(tie("data"), { maxLength: 3 }),
     fc.array(fc.tuple(field, tie("data")), { maxLength: 3 }).map(Object.fromEntries),
   ),
 }));
 
-test("all plain data comes back unchanged, also with fields that look like bytes", () => {
+test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170)", () => {
   fc.assert(
     fc.property(data, (given) => {
       expect(fromStored(toStored(given))).toEqual(given);
@@ -45,9 +51,12 @@ test("a field __proto__ does not become the prototype, with and without bytes ne
 });
 
 test.each([
-  [{ a: [{ at: new Date(0) }] }, "value.a[0].at must be plain data (JSON or bytes), not 1970"],
-  [{ a: Number.NaN }, "value.a must be plain data (JSON or bytes), not NaN"],
-  [[new Int16Array(1)], "value[0] must be plain data (JSON or bytes), not Int16Array"],
+  [
+    { a: [{ at: new Date(NaN) }] },
+    "value.a[0].at must be plain data (JSON, bytes or a Date), not Invalid Date",
+  ],
+  [{ a: Number.NaN }, "value.a must be plain data (JSON, bytes or a Date), not NaN"],
+  [[new Int16Array(1)], "value[0] must be plain data (JSON, bytes or a Date), not Int16Array"],
   [{ a: "x".repeat(1024 * 1024) }, "value must have at most 1048576 characters as JSON text"],
 ])("a write of other data is rejected, and the message has the path: %#", async (value, text) => {
   const { clock, client } = setUp();
@@ -57,45 +66,49 @@ test.each([
   await client.close();
 });
 
-test.each([[{ name: "Ann", photo: Uint8Array.of(1, 2) }], [[1]], [null], [false], [{ json: "1" }]])(
-  "each call returns the value %j as it was written",
-  async (value) => {
-    const { clock, client } = setUp();
-    const run = async (): Promise<unknown[]> => {
-      const { index } = await client.put("other", 0);
-      await client.put("k", value);
-      const changes = await client.watch({ key: "k", after: index }).next();
-      using cache = await client.cache({ prefix: "k" });
-      const when = [{ key: "k", expected: { type: "value", value } }] as const;
-      const get = [{ type: "get", key: "k" }] as const;
-      const committed = await client.transaction({
-        when,
-        then: [{ type: "put", key: "k", value }, ...get],
-      });
-      const conflict = await client.transaction({
-        when: [{ key: "k", expected: { type: "absent" } }],
-        then: [],
-      });
-      const aborted = await client.transaction({ then: [{ type: "increment", key: "k", by: 1 }] });
-      return [
-        (await client.get("k")).value,
-        (await client.range()).entries[0]?.value,
-        changes.done === true ? undefined : changes.value.changes[0]?.value,
-        cache.get("k"),
-        committed.status === "committed" && committed.results[1]?.previous?.value,
-        conflict.status === "conflict" ? conflict.current?.value : undefined,
-        aborted.status === "aborted" ? aborted.cause.previous?.value : undefined,
-        await client.transaction((tx) => tx.get("k")),
-        (await client.append("k", "x")).previous?.value,
-        (await client.compareAndSet("k", { type: "value", value }, 1, { previous: true })).previous
-          ?.value,
-      ];
-    };
-    expect(await outcome(clock, run())).toEqual(Array.from({ length: 10 }, () => value));
-    expect((await outcome(clock, client.get("k"))).value).toBe(1);
-    await client.close();
-  },
-);
+test.each([
+  [{ name: "Ann", photo: Uint8Array.of(1, 2) }],
+  [[1]],
+  [null],
+  [false],
+  [{ json: "1" }],
+  [new Date(5)],
+  [{ at: [new Date(-1)] }],
+])("each call returns the value %j as it was written", async (value) => {
+  await using client = await testCluster();
+  const run = async (): Promise<unknown[]> => {
+    const { index } = await client.put("other", 0);
+    await client.put("k", value);
+    const changes = await client.watch({ key: "k", after: index }).next();
+    using cache = await client.cache({ prefix: "k" });
+    const when = [{ key: "k", expected: { type: "value", value } }] as const;
+    const get = [{ type: "get", key: "k" }] as const;
+    const committed = await client.transaction({
+      when,
+      then: [{ type: "put", key: "k", value }, ...get],
+    });
+    const conflict = await client.transaction({
+      when: [{ key: "k", expected: { type: "absent" } }],
+      then: [],
+    });
+    const aborted = await client.transaction({ then: [{ type: "increment", key: "k", by: 1 }] });
+    return [
+      (await client.get("k")).value,
+      (await client.range()).entries[0]?.value,
+      changes.done === true ? undefined : changes.value.changes[0]?.value,
+      cache.get("k"),
+      committed.status === "committed" && committed.results[1]?.previous?.value,
+      conflict.status === "conflict" ? conflict.current?.value : undefined,
+      aborted.status === "aborted" ? aborted.cause.previous?.value : undefined,
+      await client.transaction((tx) => tx.get("k")),
+      (await client.append("k", "x")).previous?.value,
+      (await client.compareAndSet("k", { type: "value", value }, 1, { previous: true })).previous
+        ?.value,
+    ];
+  };
+  expect(await run()).toEqual(Array.from({ length: 10 }, () => value));
+  expect((await client.get("k")).value).toBe(1);
+});
 
 interface User {
   name: string;

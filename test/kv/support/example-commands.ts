@@ -1,6 +1,7 @@
 /** Examples of each command of the store, with their bytes. */
 
 import type { CommandType, KvCommand } from "../../../src/store/protocol/commands.ts";
+import { WITH_DATES } from "../../../src/store/protocol/dates.ts";
 
 export const put = { type: "put", key: "k", value: "v" } as const;
 export const get = { type: "get", key: "k" } as const;
@@ -55,6 +56,7 @@ export const EXAMPLES: {
     ],
     [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
     [{ ...put, keepTtl: true }, "00 97 a3707574 a16ba176d40000d40000d40000c3"],
+    [{ ...put, ...WITH_DATES }, "00 98 a3707574 a16ba176d40000d40000d40000d4000002"],
     [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
     [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
   ],

@@ -10,6 +10,7 @@ import { valueFromJson } from "../../protocol/plain-data.ts";
 import { MAX_DELAY_MS } from "../../protocol/job-operations.ts";
 import { MAX_REASON_LENGTH, MAX_STACK_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
+import type { Parse } from "../../protocol/schemas.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
 import type { JobWrites } from "./job-writes.ts";
 
@@ -35,13 +36,13 @@ export interface KvJob<Data = unknown> {
    * Makes the job a dead letter when the handler has returned or thrown: it does not run again. The writes of the handler have no effect. Reasons are
    * cut after 1,000 characters.
    */
-  deadLetter(reason: string): void;
+  deadLetter(reason: string): NoResult;
   /**
    * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked for
    * a pause. This attempt does not count, later jobs with the same key keep waiting, and the writes of the handler have no effect. Throws
    * `RAFT_INVALID_OPTION`.
    */
-  retryAfter(delayMs: number): void;
+  retryAfter(delayMs: number): NoResult;
   /**
    * Reports how far the job has come, for `KvQueue.get` and the page. Call it as often as you like: only the last value is sent, four times
    * per second. It is plain data of at most 1,000 characters as JSON text. Otherwise this throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
@@ -53,10 +54,14 @@ export interface KvJob<Data = unknown> {
 export type JobHandler<Data = unknown, Result = unknown> = (
   job: KvJob<Data>,
   tx: JobWrites,
-) => Returned<Result> | PromiseLike<Returned<Result>>;
+) => Result | NoResult | PromiseLike<Result | NoResult>;
 
-/** `void` allows `return job.deadLetter(reason)` and `return job.retryAfter(ms)`. */
-type Returned<Result> = Result | void;
+declare const NO_RESULT: unique symbol;
+
+/** A handler must return the result that its queue declares, or else `job.deadLetter(reason)` or `job.retryAfter(ms)`. At run time, this is `undefined`. */
+type NoResult = void & { readonly [NO_RESULT]: true };
+
+const NO_VALUE = undefined as unknown as NoResult;
 
 /** The value that a handler has returned, or the error that it has thrown. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
@@ -135,6 +140,11 @@ export class JobAttempt implements KvJob {
     }
   }
 
+  /** Replaces the data by the output of a schema. Throws if the data does not fit. */
+  parseWith(parse: Parse): void {
+    this.#data = { parsed: parse("the data of the job", this.data) };
+  }
+
   get attempt(): number {
     return this.#attempt;
   }
@@ -158,14 +168,16 @@ export class JobAttempt implements KvJob {
   }
 
   /** If the attempt has recorded progress, this is undone before, unless `isFinal` is set. */
-  deadLetter(reason: string, isFinal: boolean = false): void {
+  deadLetter(reason: string, isFinal: boolean = false): NoResult {
     this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
+    return NO_VALUE;
   }
 
-  retryAfter(delayMs: number): void {
+  retryAfter(delayMs: number): NoResult {
     const rounded = Number.isFinite(delayMs) ? Math.ceil(delayMs) : delayMs;
     throwIfInvalid(integer(0, MAX_DELAY_MS)("the delay of retryAfter", rounded));
     this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
+    return NO_VALUE;
   }
 
   progress(value: unknown): void {

@@ -173,9 +173,9 @@ class RunningCron {
     // A job that was added by hand has no time in its id.
     const time = id.startsWith(`${name}/`) ? Date.parse(id.slice(name.length + 1)) : NaN;
     const scheduledAt = new Date(time || this.#leases.settings.clock.wallTime());
-    const deadLetter = (reason: string): void => job.deadLetter(reason);
+    const deadLetter = (reason: string) => job.deadLetter(reason);
     const progress = (value: unknown): void => job.progress(value);
-    const retryAfter = (delayMs: number): void => job.retryAfter(delayMs);
+    const retryAfter = (delayMs: number) => job.retryAfter(delayMs);
     const cronJob = {
       id,
       idempotencyKey,

@@ -7,8 +7,8 @@ import { isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
 import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
-import { jobOperation, jobRules } from "../../protocol/new-jobs.ts";
-import type { JobIds, JobOptions } from "../../protocol/new-jobs.ts";
+import { jobOperation, jobRules, nameOf } from "../../protocol/new-jobs.ts";
+import type { JobIds, JobOptions, Named } from "../../protocol/new-jobs.ts";
 import { fullQueueError } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 
@@ -39,7 +39,7 @@ export async function enqueueMany(
     calls,
     ids,
     queue,
-  }: { readonly calls: StoreCalls; readonly ids: JobIds; readonly queue: string },
+  }: { readonly calls: StoreCalls; readonly ids: JobIds; readonly queue: Named },
   jobs: readonly NewJob[],
   options: CallOptions,
 ): Promise<readonly KvEnqueued[]> {
@@ -51,7 +51,7 @@ export async function enqueueMany(
       const command = { type: "transaction", when: [], then, else: [] } as const;
       const { index, result } = await calls.call(command, options);
       if (result.status === "aborted")
-        throw fullQueueError({ type: "enqueue", queue }, result.cause);
+        throw fullQueueError({ type: "enqueue", queue: nameOf(queue) }, result.cause);
       for (const [at, { id }] of then.entries()) {
         const status = result.results[at]?.status === "updated" ? "updated" : "added";
         added.push({ id, index, status });
@@ -66,7 +66,7 @@ export async function enqueueMany(
 }
 
 /** Checks all jobs, and returns the operations of each command. */
-function partsOf(queue: string, jobs: readonly NewJob[], ids: JobIds): EnqueueOperation[][] {
+function partsOf(queue: Named, jobs: readonly NewJob[], ids: JobIds): EnqueueOperation[][] {
   const parts: EnqueueOperation[][] = [];
   let bytes = 0;
   for (const [at, job] of jobs.entries()) {
@@ -80,7 +80,8 @@ function partsOf(queue: string, jobs: readonly NewJob[], ids: JobIds): EnqueueOp
       else parts.push([operation]);
       bytes = fits ? bytes + length : length;
     } catch (error) {
-      throw isRaftError(error) ? rejection(error.code, `jobs[${at}]: ${error.message}`) : error;
+      if (!isRaftError(error)) throw error;
+      throw rejection(error.code, `jobs[${at}]: ${error.message}`, { issues: error.issues });
     }
   }
   return parts;

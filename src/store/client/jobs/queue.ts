@@ -192,9 +192,10 @@ export const workRules: Rules<keyof WorkOptions> = {
   signal: abortSignal,
 };
 
-/** A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write. */
-export class KvQueue<Data = unknown, Result = unknown> {
+/** A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write. `Output` is the data of its handlers. */
+export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   readonly name: string;
+  readonly #queue: Named;
   readonly #calls: StoreCalls;
   readonly #leases: ClientLeases;
   readonly #lookups: JobLookups;
@@ -205,9 +206,11 @@ export class KvQueue<Data = unknown, Result = unknown> {
    *
    * @hidden
    */
-  constructor(leases: ClientLeases, ids: JobIds, name: string) {
+  constructor(leases: ClientLeases, ids: JobIds, queue: Named) {
+    const name = nameOf(queue);
     throwIfInvalid(queueRule("the name of a queue", name));
     this.name = name;
+    this.#queue = queue;
     this.#calls = leases.calls;
     this.#leases = leases;
     this.#lookups = new JobLookups(leases, name);
@@ -237,12 +240,12 @@ export class KvQueue<Data = unknown, Result = unknown> {
   /**
    * Adds a job. When the call has resolved, the job is replicated, and runs until it is done or a dead letter.
    *
-   * `data` is plain data of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Date`, with
-   * `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if `maxWaiting` jobs of the queue are waiting or delayed.
+   * `data` is plain data of at most 16 KiB. Rejects with `RAFT_INVALID_COMMAND` if it contains other values, such as a `Map`, or does
+   * not fit the schema, with `RAFT_TOO_LARGE` if it is too large, and with `RAFT_OVERLOADED` if `maxWaiting` jobs of the queue are waiting or delayed.
    */
   async enqueue(data: Data, options: EnqueueOptions = {}): Promise<KvEnqueued> {
     checkOptions(options, enqueueRules);
-    const operation = { ...options, type: "enqueue", queue: this.name, data } as const;
+    const operation = { ...options, type: "enqueue", queue: this.#queue, data } as const;
     const { signal, timeoutMs } = options;
     const command = jobOperation(operation, this.#ids);
     const { index, result } = await this.#calls.call(command, { signal, timeoutMs });
@@ -260,7 +263,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
     jobs: readonly NewJob<Data>[],
     options: CallOptions = {},
   ): Promise<readonly KvEnqueued[]> {
-    return enqueueMany({ calls: this.#calls, ids: this.#ids, queue: this.name }, jobs, options);
+    return enqueueMany({ calls: this.#calls, ids: this.#ids, queue: this.#queue }, jobs, options);
   }
 
   /**
@@ -332,7 +335,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
    * resolves when the client is closed. While the cluster is unavailable or not founded yet, it waits. If no member has ever answered, it also
    * tells the `logger` of the client. Rejects like a read if all members refuse the client, and with `RAFT_STOPPED` if the client is closed already.
    */
-  async work(handler: JobHandler<Data, Result>, options: WorkOptions = {}): Promise<void> {
+  async work(handler: JobHandler<Output, Result>, options: WorkOptions = {}): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", handler));
     checkOptions(options, workRules);
     this.#leases.closing.throwIfAborted();
@@ -341,6 +344,7 @@ export class KvQueue<Data = unknown, Result = unknown> {
     const worker = new Worker(this.#leases, {
       ...settings,
       handler: handler as JobHandler,
+      parse: typeof this.#queue === "string" ? undefined : this.#queue.parse,
     });
     await worker.run(signal);
   }

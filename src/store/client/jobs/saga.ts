@@ -3,7 +3,7 @@
  * continues after the last recorded step, and a job that fails for good can undo its steps.
  */
 
-import { RaftError } from "../../../raft/errors.ts";
+import { isRaftError, RaftError } from "../../../raft/errors.ts";
 import {
   anyFunction,
   duplicatesIn,
@@ -15,6 +15,7 @@ import {
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
 import { MAX_DATA_BYTES } from "../../protocol/job-operations.ts";
+import { hasDate } from "../../protocol/dates.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import { JobAttempt, reasonFrom, uuidOf } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
@@ -158,8 +159,16 @@ function endOf(
     if (bytes + remaining * ROOM_OF_STEP <= MAX_DATA_BYTES) return { ...ended, result };
     return { ...ended, problem: "the results of all steps must have at most 16 KiB together" };
   } catch (error) {
-    return { ...ended, problem: reasonFrom(error).slice(0, MAX_PROBLEM_LENGTH).toWellFormed() };
+    return withoutResult(name, error);
   }
+}
+
+function withoutResult(name: string, error: unknown): RecordedStep {
+  return {
+    name,
+    hasEnded: true,
+    problem: reasonFrom(error).slice(0, MAX_PROBLEM_LENGTH).toWellFormed(),
+  };
 }
 
 /** Undoes all recorded steps, the last one first. */
@@ -179,13 +188,18 @@ async function undo<Data>(
   job.undone();
 }
 
-async function record(
-  job: JobAttempt,
-  recorded: readonly RecordedStep[],
-  step?: string,
-): Promise<void> {
+async function record(job: JobAttempt, recorded: RecordedStep[], step?: string): Promise<void> {
   const progress = jsonFrom("the list of recorded steps", recorded);
-  if (progress !== job.recorded) await job.record(progress, step);
+  try {
+    if (progress !== job.recorded) await job.record(progress, step);
+  } catch (error) {
+    // The members refuse the date in the result of a step, but the step has succeeded.
+    const at = recorded.findIndex((each) => hasDate({ json: jsonFrom("a step", each) }));
+    const refused = recorded[at];
+    if (refused === undefined || !isRaftError(error, "RAFT_FORMAT_VERSION")) throw error;
+    recorded[at] = withoutResult(refused.name, error);
+    await record(job, recorded, step);
+  }
 }
 
 function contextOf(job: JobAttempt, name: string, recorded: readonly RecordedStep[]): SagaContext {

@@ -11,11 +11,11 @@ import {
 } from "../../../raft/util/check-options.ts";
 import type { Rules } from "../../../raft/util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
-import type { KvValue } from "../../protocol/plain-data.ts";
+import type { KvValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
-import { jsonFrom, nameOf } from "../../protocol/new-jobs.ts";
-import type { Named, QueueDefinition } from "../../protocol/new-jobs.ts";
+import { dataFor, nameOf } from "../../protocol/new-jobs.ts";
+import type { Named, QueueOf } from "../../protocol/new-jobs.ts";
 
 /**
  * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. Its default is `{}`
@@ -23,7 +23,7 @@ import type { Named, QueueDefinition } from "../../protocol/new-jobs.ts";
  */
 export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
   (
-    | { readonly queue: QueueDefinition<Data>; readonly data: Data }
+    | { readonly queue: QueueOf<Data>; readonly data: Data }
     | { readonly queue: string; readonly data?: Data | undefined }
   );
 
@@ -74,7 +74,14 @@ export async function setSchedule(
   const { cron, everyMs, timeZone = "UTC", data = {}, overlap = "skip" } = options;
   const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
   const queue = nameOf(options.queue);
-  const settings = { cron, timeZone, queue, data: jsonFrom("data", data), overlap, catchUpMs };
+  const settings = {
+    cron,
+    timeZone,
+    queue,
+    data: dataFor(options.queue, data),
+    overlap,
+    catchUpMs,
+  };
   const command = { type: "set-schedule", name, ...settings, everyMs } as const;
   const { result } = await calls.call(command, { signal, timeoutMs });
   if (result.status !== "full") return;

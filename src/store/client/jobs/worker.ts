@@ -21,11 +21,14 @@ import type { JobHandler, KvJobEvent } from "./attempt.ts";
 import { CollectedJobWrites } from "./job-writes.ts";
 import { ProgressReports } from "./progress.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
+import type { Parse } from "../../protocol/schemas.ts";
 import { onAbort, pause, Scope } from "../../../raft/util/scope.ts";
 
 export interface WorkerSettings {
   readonly queue: string;
   readonly handler: JobHandler;
+  /** The schema of the queue. */
+  readonly parse?: Parse | undefined;
   /** Maximum number of handlers that run at the same time. */
   readonly concurrency: number;
   /** Time in milliseconds for which handlers can continue when the worker stops, or after their attempts were aborted. */
@@ -296,7 +299,7 @@ class Registration {
 
   /** Runs a job once. */
   async #run(job: ClaimedJob): Promise<void> {
-    const { queue, handler, ids, graceMs } = this.#worker.settings;
+    const { queue, handler, parse, ids, graceMs } = this.#worker.settings;
     const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
       this.#record(job, progress, step),
     );
@@ -305,7 +308,10 @@ class Registration {
     reportJob({ type: "started", queue, id: job.id, attempt: job.attempt });
     const tx = new CollectedJobWrites(ids);
     const outcome = await attempt.run(() => {
-      const handling = outcomeOf(() => handler(attempt, tx));
+      const handling = outcomeOf(() => {
+        if (parse !== undefined) attempt.parseWith(parse);
+        return handler(attempt, tx);
+      });
       this.#attempts.set(attempt, handling);
       return handling;
     }, graceMs);
@@ -333,7 +339,8 @@ class Registration {
 
   async #record({ claim }: ClaimedJob, progress: string, step?: string): Promise<boolean> {
     const command = { type: "record", ...this.#id, claim, progress, step } as const;
-    const result = await this.#lease.deliver(() => this.#call(command));
+    const result = await this.#deliver(command);
+    if (result instanceof Error) throw result;
     return result?.status === "ok";
   }
 
@@ -392,7 +399,10 @@ class Registration {
     }
     for (const { end, resolve } of ends) {
       if (end.type === "done" && end.result !== undefined) {
-        const resultProblem = "the result and the writes to tx are too large together";
+        const resultProblem =
+          problem.code === "RAFT_FORMAT_VERSION"
+            ? problem.message
+            : "the result and the writes to tx are too large together";
         return this.#send([{ end: { ...end, result: undefined, resultProblem }, resolve }]);
       }
       resolve(await this.#refuse(end, problem));

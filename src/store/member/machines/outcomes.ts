@@ -3,17 +3,12 @@
 import { rejection } from "../../../raft/errors.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import { format, isObject } from "../../../raft/util/check-options.ts";
+import { attempt, fieldsOf, MAX_ERROR_LENGTH } from "../../protocol/error-fields.ts";
 import type { CallOutcome } from "../../protocol/machine-calls.ts";
 import type { Machine } from "../../protocol/machines.ts";
-import { fromStored, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
+import { fromStored, orInvalid, toStored } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import type { Allowance } from "./allowance.ts";
-
-/** Maximum length of the message of an error, and of its fields together. */
-const MAX_ERROR_LENGTH = 16_384;
-
-/** The client sets these properties of an error itself. */
-const NOT_FIELDS = new Set(["name", "message", "stack", "outcome"]);
 
 /** The call of a command or a query. */
 export interface Target {
@@ -58,7 +53,7 @@ export function returned(label: string, result: unknown): CallOutcome {
   return { type: "returned", value: orInvalid(() => toStored(result), `the result of ${label}: `) };
 }
 
-/** Accepts anything, also an object whose getters throw. Leaves out fields that are too large or not plain data. */
+/** Accepts anything, also an object whose getters throw. */
 export function thrown(error: unknown): CallOutcome {
   const property = (name: string): string | undefined =>
     attempt(() => {
@@ -67,20 +62,11 @@ export function thrown(error: unknown): CallOutcome {
     });
   const message =
     property("message") ?? attempt(() => (typeof error === "string" ? error : format(error)));
-  const fields: [string, unknown][] = [];
-  let room = MAX_ERROR_LENGTH;
-  for (const name of attempt(() => (isObject(error) ? Object.keys(error) : [])) ?? []) {
-    const stored = attempt(() => toStored(Reflect.get(error as object, name)));
-    if (stored === undefined || NOT_FIELDS.has(name) || name.length + lengthOf(stored) > room)
-      continue;
-    room -= name.length + lengthOf(stored);
-    fields.push([name, fromStored(stored)]);
-  }
   return {
     type: "thrown",
     name: shortened(property("name") ?? "Error"),
     message: shortened(message ?? ""),
-    fields: fields.length === 0 ? undefined : attempt(() => toStored(Object.fromEntries(fields))),
+    fields: fieldsOf(error),
   };
 }
 
@@ -95,12 +81,4 @@ export function bugIn(label: string, error: unknown): string | undefined {
 
 function shortened(text: string): string {
   return text.slice(0, MAX_ERROR_LENGTH).toWellFormed();
-}
-
-function attempt<Value>(get: () => Value): Value | undefined {
-  try {
-    return get();
-  } catch {
-    return undefined;
-  }
 }

@@ -7,8 +7,13 @@ import type { KvCommand } from "../../protocol/commands.ts";
 import type { JobOperation } from "../../protocol/job-operations.ts";
 import { readOf } from "../../protocol/machine-calls.ts";
 import type { CallOutcome, Read } from "../../protocol/machine-calls.ts";
-import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
-import type { CommandJobs, CommandTable, Machine } from "../../protocol/machines.ts";
+import { keyIn, outputFor, prefixOfTable } from "../../protocol/machines.ts";
+import type {
+  CommandJobs,
+  CommandTable,
+  Machine,
+  TableDefinition,
+} from "../../protocol/machines.ts";
 import { enqueueOperation, jobOperation, messageRules } from "../../protocol/new-jobs.ts";
 import { fromStored, isStoredText, lengthOf, orInvalid, toStored } from "../../protocol/values.ts";
 import { MAX_TRANSACTION_ITEMS, operationRule } from "../../protocol/transactions.ts";
@@ -123,12 +128,12 @@ export class Run {
       },
     };
     const context: Record<string, unknown> = { ...jobs };
-    for (const name of Object.keys(machine.tables))
-      context[name] = this.#tableOf(prefixOfTable(machine, name));
+    for (const [name, table] of Object.entries(machine.tables))
+      context[name] = this.#tableOf(prefixOfTable(machine, name), table);
     return context;
   }
 
-  #tableOf(prefix: string): CommandTable<unknown> {
+  #tableOf(prefix: string, table: TableDefinition): CommandTable<unknown> {
     const keyOf = (key: string): string => {
       this.#checkIsRunning();
       return keyIn(prefix, key);
@@ -147,7 +152,8 @@ export class Run {
       set: (given, data, options) => {
         const key = keyOf(given);
         if (options !== undefined) checkOptions(options, { ttlMs: anything, keepTtl: anything });
-        const value = orInvalid(() => toStored(data), `${key}: `);
+        const output = outputFor(table, key, data);
+        const value = orInvalid(() => toStored(output), `${key}: `);
         this.#add(key, { type: "put", key, value, ...expiryIn(options) });
         this.writes.set(key, value);
       },

@@ -4,8 +4,8 @@ import type { Command } from "commander";
 import { fieldsOfJob } from "../../dashboard/jobs.ts";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
-import { connect } from "../../../index.ts";
-import type { JobState, KvClient, KvJobInfo, KvListedQueue } from "../../../index.ts";
+import { connect, valueToJson } from "../../../index.ts";
+import type { JobState, KvClient, KvJobInfo, KvListedQueue, KvValue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { asClient } from "../arguments.ts";
@@ -127,9 +127,14 @@ async function allJobs(client: KvClient, queue: string, state?: JobState): Promi
   return all;
 }
 
-/** Returns a job with `null` for each field that it does not have. */
+/** Returns a job with `null` for each field that it does not have. Its plain data has the same form as the value of a key. */
 function jsonOf(job: KvJobInfo): object {
-  return Object.fromEntries(Object.entries(job).map(([name, value]) => [name, value ?? null]));
+  const json: Record<string, unknown> = Object.fromEntries(
+    Object.entries(job).map(([name, value]) => [name, value ?? null]),
+  );
+  for (const name of ["data", "progress", "result"])
+    json[name] = JSON.parse(valueToJson(json[name] as KvValue));
+  return json;
 }
 
 async function show(client: KvClient, queue: string, id: string): Promise<Output> {

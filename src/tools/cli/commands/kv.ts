@@ -250,8 +250,10 @@ function valueFrom(text: string, options: WriteFlags): KvValue {
 function dataFrom(text: string): KvValue {
   try {
     return valueFromJson(text);
-  } catch {
-    throw new UsageError(`with --json-value, the value must be JSON, got ${JSON.stringify(text)}`);
+  } catch (error) {
+    throw new UsageError(
+      `with --json-value, the value must be JSON, got ${JSON.stringify(text)}: ${(error as Error).message}`,
+    );
   }
 }
 
@@ -264,7 +266,7 @@ function textOf(value: KvValue): string {
   return typeof value === "string" ? value : valueToJson(value);
 }
 
-/** Converts a value to JSON. Bytes become `{"$bytes":"BASE64"}`, which `--json-value` accepts. */
+/** Converts a value to JSON. Bytes and dates get the form that `--json-value` accepts. */
 function jsonOf(value: KvValue): unknown {
   return JSON.parse(valueToJson(value));
 }

@@ -1,0 +1,28 @@
+/**
+ * Keeps dates out of a cluster with format version 1, whose members could pass them to a machine as objects.
+ *
+ * `apply` cannot refuse the text of a date, because members of version 0.2.0 accept it. So the sender appends the field `needs` to the
+ * command, which makes it invalid for all members until the version is raised.
+ */
+
+import { isObject } from "../../raft/util/check-options.ts";
+import { END_OF_DATE } from "./plain-data.ts";
+
+/** The first format version with dates. */
+export const WITH_DATES = { needs: 2 } as const;
+
+/** The fields of commands and values that have the text of plain data. */
+const TEXTS: ReadonlySet<string> = new Set(["json", "data", "result", "progress", "report"]);
+
+/** Returns whether a command, a query or a part of them has a date. */
+export function hasDate(item: unknown): boolean {
+  // An error that a machine has thrown must not be replaced by another one.
+  if (!isObject(item) || item instanceof Uint8Array || item["type"] === "thrown") return false;
+  if (Array.isArray(item)) return item.some(hasDate);
+  for (const field in item) {
+    const part = item[field];
+    if (typeof part === "string" ? TEXTS.has(field) && part.includes(END_OF_DATE) : hasDate(part))
+      return true;
+  }
+  return false;
+}

@@ -1,0 +1,117 @@
+/** Converts the fields of an error that a machine has thrown to plain data, and back. */
+
+import { isError } from "../../raft/errors.ts";
+import { isObject } from "../../raft/util/check-options.ts";
+import { isPlainObject, isValidDate, textOf } from "./plain-data.ts";
+import type { StoredValue } from "./values.ts";
+
+/** Maximum length of the message of an error, and of its fields together. */
+export const MAX_ERROR_LENGTH = 16_384;
+
+/** The limits for the items of each array or object, for the length of each text, and for the levels. The first with which the fields fit apply. */
+const LIMITS = [
+  { items: MAX_ERROR_LENGTH, length: MAX_ERROR_LENGTH, depth: 20 },
+  { items: 100, length: 4096, depth: 10 },
+  { items: 20, length: 512, depth: 6 },
+  { items: 5, length: 256, depth: 5 },
+  { items: 0, length: 256, depth: 1 },
+] as const;
+
+/** An object keeps so many fields with any limits. */
+const MIN_FIELDS = 30;
+
+/** The client sets these properties of an error itself. */
+const NOT_FIELDS = new Set(["name", "message", "stack", "outcome"]);
+
+/** JavaScript and zod 4 hide these properties from `Object.keys`. */
+const HIDDEN = ["cause", "errors", "issues"];
+
+/** The field that tells an error within the fields from an object with a name and a message. */
+const MARK = "$error";
+
+/** Accepts anything, also getters that throw. A value that is not plain data is left out, or is `null` in an array. */
+export function fieldsOf(error: unknown): StoredValue | undefined {
+  if (!isObject(error)) return undefined;
+  for (const limits of LIMITS) {
+    const options = { isSorted: true, maxLength: MAX_ERROR_LENGTH };
+    const json = attempt(() => textOf("the error", plainFields(error, limits), options));
+    if (json !== undefined) return json === "{}" ? undefined : { json };
+  }
+  return undefined;
+}
+
+/** Creates an error from the result of `fieldsOf`. The errors within the fields become errors again. `frames` follow the first line of the stack. */
+export function errorWith(name: string, message: string, fields: object, frames = ""): Error {
+  const error = Object.defineProperty(new Error(message), "name", { value: name, writable: true });
+  error.stack = `${name}: ${message}${frames}`;
+  // An assignment would give a field `__proto__` a special meaning.
+  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(revivedFields(fields)));
+}
+
+/** Returns `undefined` if the function throws. */
+export function attempt<Value>(get: () => Value): Value | undefined {
+  try {
+    return get();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Throws as soon as the result cannot fit, because an object can contain another one many times. */
+function plainFields(error: object, limits: (typeof LIMITS)[number]): object {
+  const parents = [error];
+  let room = MAX_ERROR_LENGTH;
+  const partsOf = (item: object, names: readonly string[]): unknown[] =>
+    names.map((name) => {
+      if ((room -= 1) < 0) throw new RangeError("the fields are too large");
+      return attempt(() => convert(Reflect.get(item, name)));
+    });
+  const objectOf = (item: object, all: readonly string[]): object => {
+    const names = all.slice(0, Math.max(MIN_FIELDS, limits.items));
+    return Object.fromEntries(partsOf(item, names).map((part, at) => [names[at], part]));
+  };
+  const convert = (item: unknown): unknown => {
+    if (typeof item === "string" || item instanceof Uint8Array)
+      return item.length <= limits.length ? item : undefined;
+    if (item === null || typeof item === "boolean" || Number.isFinite(item) || isValidDate(item))
+      return item;
+    if (!isObject(item) || parents.includes(item) || parents.length >= limits.depth)
+      return undefined;
+    parents.push(item);
+    try {
+      if (Array.isArray(item)) {
+        const positions = Array.from(
+          { length: Math.min(item.length, limits.items) },
+          (_, at) => `${at}`,
+        );
+        return partsOf(item, positions).map((part) => part ?? null);
+      }
+      if (!isError(item))
+        return isPlainObject(item) ? objectOf(item, Object.keys(item)) : undefined;
+      const [name, message] = [item.name, item.message].map((text) => text.slice(0, limits.length));
+      return { ...objectOf(item, namesIn(item)), name, message, [MARK]: true };
+    } finally {
+      parents.pop();
+    }
+  };
+  const fields = objectOf(error, namesIn(error));
+  if (room < 0) throw new RangeError("the fields are too large");
+  return fields;
+}
+
+function namesIn(error: object): readonly string[] {
+  const hidden = HIDDEN.filter((name) => Object.hasOwn(error, name));
+  return [...new Set([...hidden, ...Object.keys(error)])].filter((name) => !NOT_FIELDS.has(name));
+}
+
+function revived(item: unknown): unknown {
+  if (Array.isArray(item)) return item.map(revived);
+  if (!isPlainObject(item)) return item;
+  const { name, message, [MARK]: mark, ...fields } = item;
+  const isMarked = mark === true && typeof name === "string" && typeof message === "string";
+  return isMarked ? errorWith(name, message, fields) : revivedFields(item);
+}
+
+function revivedFields(fields: object): object {
+  return Object.fromEntries(Object.entries(fields).map(([name, part]) => [name, revived(part)]));
+}
