@@ -6,10 +6,11 @@ import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 export function wrapped<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
 ): StateMachine<Result, Query, Answer> {
-  const { name, formatVersion, durable, stopsEarly } = machine;
+  const { name, formatVersion, label, durable, stopsEarly } = machine;
   return {
     name,
     formatVersion,
+    label,
     durable,
     stopsEarly,
     apply: (commands, maxBytes) => machine.apply(commands, maxBytes),

@@ -23,6 +23,7 @@ import type { NaiveJob } from "../kv/naive-jobs.ts";
 import type { StoreModel } from "../kv/store-model.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import type { Ghost } from "../safety/ghost.ts";
+import { isDeployed } from "../schedule/deployment.ts";
 import { Rng } from "../util/random.ts";
 import type { StoreEnd, JobsOptions, StoreSeen, TablesSeen } from "./jobs-options.ts";
 import { JobsWorkload } from "./jobs-workload.ts";
@@ -52,11 +53,17 @@ export class JobsApplication implements Application {
     this.#model = options.model?.();
   }
 
-  member({ clock, store }: Parameters<Application["member"]>[0]): ApplicationMember {
+  member({
+    clock,
+    store,
+    schedule,
+    scheduler,
+  }: Parameters<Application["member"]>[0]): ApplicationMember {
+    const { machines, deploy } = this.#options;
     const member = kvStore({
       clock,
       tables: store === undefined ? memoryTables() : durableTables(store, clock),
-      machines: this.#options.machines,
+      machines: isDeployed(schedule, scheduler.nowUs) ? deploy : machines,
       runCommands: (run) =>
         withTimeAndRandom(
           () => clock.wallTime(),

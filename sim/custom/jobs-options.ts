@@ -16,6 +16,8 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
 > {
   /** The machines that the members run. While a command runs, `Date` and `Math.random` depend only on the seed. */
   readonly machines?: readonly Machine[] | undefined;
+  /** The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. */
+  readonly deploy?: readonly Machine[] | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `saga`. Use the same code as in production, but replace
    * external services by fakes, for example in `model`: promises must settle without timers and I/O, because simulated time has neither.

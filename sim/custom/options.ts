@@ -190,6 +190,7 @@ export interface Settings {
   readonly durationMs: number;
   readonly callsPerSecond: number;
   readonly shrinkRuns: number;
+  readonly deploys: boolean;
 }
 
 const rules: Rules<keyof CustomOptions> = {
@@ -213,6 +214,7 @@ const { machine: _, digest: __, ...rulesOfRuns } = rules;
 const rulesForStore: Rules = {
   ...rulesOfRuns,
   machines: listOf("machines", machineRule),
+  deploy: listOf("machines", machineRule),
   jobs: must("an object with a handler for each queue", (value) => {
     const handlers = isObject(value) ? Object.values(value) : [];
     return handlers.length > 0 && handlers.every((handler) => typeof handler === "function");
@@ -244,6 +246,7 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     durationMs,
     callsPerSecond,
     shrinkRuns,
+    deploys: Reflect.get(options, "deploy") !== undefined,
   };
 }
 

@@ -5,6 +5,7 @@ import { createHash } from "node:crypto";
 import { RaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
+import { withDeployment } from "../schedule/deployment.ts";
 import { generate } from "../schedule/generate.ts";
 import { Rng } from "../util/random.ts";
 import { writeOutput } from "../util/writable.ts";
@@ -106,13 +107,20 @@ export async function simulate(options: object): Promise<SimulationSummary> {
 
 function scheduleOf(settings: Settings, seed: number): Schedule {
   const { nodes, profile, durationMs, callsPerSecond: operationsPerSecond } = settings;
-  const schedule = generate(seed, { nodes, profile, durationMs, operationsPerSecond });
+  const schedule = generate(seed, {
+    nodes,
+    profile,
+    durationMs,
+    operationsPerSecond,
+    mayDeploy: false,
+  });
   // Snapshots are the most common source of bugs in state machines, so every run takes many of them.
   const rng = new Rng(seed, "own snapshots");
   const snapshot = { everyEntries: rng.pick([5, 12, 30]), keepEntries: rng.pick([0, 1, 10]) };
   // The user's model describes a single cluster.
   const faults = schedule.faults.filter(({ action }) => action.type !== "new-cluster");
-  return { ...schedule, snapshot, faults };
+  const own = { ...schedule, snapshot, faults };
+  return settings.deploys ? withDeployment(own) : own;
 }
 
 /** Runs a schedule. Rejects with a `SimulationError` if it finds a violation. */

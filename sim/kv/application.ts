@@ -7,6 +7,7 @@ import { storeOfBuild } from "../../src/store/member/kv-store.ts";
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
+import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { KvChecks } from "./checks.ts";
 import { NOTES } from "./hostile-program.ts";
@@ -27,18 +28,17 @@ export function kvApplicationOf(
   formatVersionOf: (slot: number) => number,
 ): Application<KvOperation> {
   return {
-    member: ({
-      schedule: { stateOnDisk, oldFormatUntilMs = 0 },
-      scheduler,
-      slot,
-      clock,
-      store,
-    }) => {
+    member: ({ schedule, scheduler, slot, clock, store }) => {
+      const { stateOnDisk, oldFormatUntilMs = 0 } = schedule;
       const tables =
         store === undefined
           ? memoryTables()
           : durableTables(store, clock, stateOnDisk?.maxChangedBytes);
-      const { machines = [], runCommands } = ledgerOptions(slot, clock);
+      const { machines = [], runCommands } = ledgerOptions(
+        slot,
+        clock,
+        isDeployed(schedule, scheduler.nowUs),
+      );
       const options = { clock, tables, machines: [...machines, NOTES, tally], runCommands };
       const member = storeOfBuild(formatVersionOf(slot), options);
       return withDeliveries({

@@ -10,7 +10,7 @@ import type { Ghost } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
-import { CELL_PREFIX, CELLS, labelOf } from "./ledger.ts";
+import { CELL_PREFIX, CELLS, labelOf, VERSION_CELL } from "./ledger.ts";
 import type { KvOperation, OwnRead } from "./operation.ts";
 import { isDataOf } from "./store-model.ts";
 import type { Step } from "./process.ts";
@@ -127,9 +127,14 @@ export class ClientChecks {
     let first = committed;
     while (first <= lastIndex && !holdsAt(first)) first += 1;
     const isOwnIndexRight = !("key" in read) || (read.index <= lastIndex && holdsAt(read.index));
-    if (first <= lastIndex && isOwnIndexRight) return;
+    const hasValues = first <= lastIndex && isOwnIndexRight;
+    const version = "key" in read ? undefined : read.labels[VERSION_CELL];
+    const isInForceAt = (index: LogIndex): boolean =>
+      version === undefined || version === String(store.versionAt("ledger", index));
+    while (first <= lastIndex && !(holdsAt(first) && isInForceAt(first))) first += 1;
+    if (hasValues && first <= lastIndex) return;
     const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
-    this.#ghost.report("S58", text, undefined);
+    this.#ghost.report(hasValues ? "S61" : "S58", text, undefined);
   }
 
   #checkCopy(operation: KvOperation, index: LogIndex, copy: Step["copy"]): void {

@@ -4,14 +4,23 @@
  *
  * S40: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
  * calls are linearizable, in the order of the log. S41: a call takes effect at most once, with all writes and jobs of one run. Its result is
- * that of this run, and a rejected call has no effect.
+ * that of this run, and a rejected call has no effect. S60: only a run of the version in force takes effect. S61: each answer comes from the
+ * version that is in force at its moment.
  */
 
 import type { LogIndex } from "../../src/raft/core/types.ts";
 import { fromStored } from "../../src/store/protocol/values.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { CELL_PREFIX, CELLS, hasEffect, labelOf, LEDGER_QUEUE, RECEIPT_KEY } from "./ledger.ts";
+import {
+  CELL_PREFIX,
+  CELLS,
+  hasEffect,
+  labelOf,
+  LEDGER_QUEUE,
+  RECEIPT_KEY,
+  VERSION_CELL,
+} from "./ledger.ts";
 import type { Labels, Run } from "./ledger.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "./operation.ts";
@@ -69,8 +78,12 @@ export class LedgerChecks {
       if (!deepEqual(effect, hasEffect(returned) ? returned : undefined))
         report("S41", `the run that has taken effect is ${JSON.stringify(effect) ?? "missing"}`);
     }
-    if (seen !== undefined && !this.#wasTrueSince(first, seen))
+    if (seen === undefined) return;
+    const { [VERSION_CELL]: version, ...cells } = seen;
+    if (!this.#wasTrueSince(first, cells))
       report("S40", `the store had these values at no index from ${first} to ${this.#scanned}`);
+    else if (!this.#wasTrueSince(first, seen))
+      report("S61", `version ${version} was not in force while the store had these values`);
   }
 
   #checkEntry(index: LogIndex): void {
@@ -93,7 +106,10 @@ export class LedgerChecks {
     const text = `the run ${JSON.stringify(run)} has taken effect at index ${index}`;
     const before = this.#labelsAt(index - 1);
     const after = this.#labelsAt(index);
-    if (!this.#isTrueAt(index - 1, run.read))
+    const inForce = this.#labelAt(VERSION_CELL, index);
+    if ((run.read[VERSION_CELL] ?? inForce) !== inForce)
+      this.#report("S60", `${text}, but version ${inForce} is in force`);
+    else if (!this.#isTrueAt(index - 1, run.read))
       this.#report("S40", `${text}, but the cells were ${JSON.stringify(before)} before it`);
     if (!deepEqual(after, { ...before, ...run.written }))
       this.#report("S41", `${text}, but the cells are ${JSON.stringify(after)} after it`);
@@ -133,7 +149,9 @@ export class LedgerChecks {
   }
 
   #labelAt(cell: string, index: LogIndex): string | null {
-    const found = this.#machines.model.store.at(CELL_PREFIX + cell, index);
+    const { store } = this.#machines.model;
+    if (cell === VERSION_CELL) return String(store.versionAt("ledger", index));
+    const found = store.at(CELL_PREFIX + cell, index);
     return labelOf(found && fromStored(found.value));
   }
 

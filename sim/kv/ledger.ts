@@ -28,6 +28,12 @@ export const RECEIPT_KEY: string = `${LEDGER_PREFIX}receipts/last`;
 /** The queue for the jobs of commands. It has no worker, so the jobs stay. */
 export const LEDGER_QUEUE = "ledger";
 
+/** The `version` that the machine declares after a deployment. Before that it has none. */
+export const DEPLOYED = 7;
+
+/** Commands and queries report the `version` of their code as the label of this cell, which does not exist. */
+export const VERSION_CELL = "version";
+
 /** The labels of some cells, with `null` for an absent one. */
 export type Labels = Readonly<Record<string, string | null>>;
 
@@ -82,15 +88,20 @@ type Queries = {
 export type Ledger = Machine<Tables, { change: Command; amend: Command }, Queries>;
 
 /** Returns version 2 of the machine. Its queries wait with `clock`. */
-export function ledgerOf(clock: Clock): Ledger {
-  const change = commandOf(2);
-  return defineMachine("ledger", { ...partsOf(clock), commands: { change, amend: change } });
+export function ledgerOf(clock: Clock, version?: number): Ledger {
+  const change = commandOf(2, version);
+  return defineMachine("ledger", {
+    ...partsOf(clock, version),
+    version,
+    commands: { change, amend: change },
+  });
 }
 
 /** Returns the options of a member that starts now, with either version of the machine. */
 export function ledgerOptions(
   slot: number,
   clock: Clock,
+  isDeployed: boolean,
 ): Pick<KvStoreOptions, "machines" | "runCommands"> {
   // The clocks of the nodes begin at times that depend on the seed.
   const rng = new Rng(Math.floor(clock.now()), `machine of node ${slot}`);
@@ -98,7 +109,7 @@ export function ledgerOptions(
     ? defineMachine("ledger", { ...partsOf(clock), commands: { change: commandOf(1) } })
     : ledgerOf(clock);
   return {
-    machines: [machine],
+    machines: [isDeployed ? ledgerOf(clock, DEPLOYED) : machine],
     runCommands(run) {
       const { random } = Math;
       Math.random = () => rng.fraction();
@@ -124,9 +135,9 @@ export function labelOf(cell: unknown): string | null {
   return (cell as Cell | undefined)?.label ?? null;
 }
 
-function commandOf(version: number): Command {
+function commandOf(variant: number, version = 0): Command {
   return ({ cells, receipts, enqueue }, { id, reads, writes, addsJob, throws }) => {
-    const stamp = `${id}/v${version}/${Date.now()}/${Math.floor(Math.random() * 1e6)}`;
+    const stamp = `${id}/v${variant}/${Date.now()}/${Math.floor(Math.random() * 1e6)}`;
     const read: Record<string, string | null> = {};
     for (const cell of reads) {
       const found = cells.get(cell);
@@ -141,7 +152,7 @@ function commandOf(version: number): Command {
       if (labelOf(cells.get(cell)) !== written[cell])
         throw rejection("RAFT_INTERNAL", "a command does not read its own write");
     }
-    const run = { id, stamp, read, written, addsJob };
+    const run = { id, stamp, read: { ...read, [VERSION_CELL]: String(version) }, written, addsJob };
     if (addsJob) enqueue(LEDGER_QUEUE, stamp);
     if (hasEffect(run)) receipts.set("last", run);
     const isTaken = Object.values(read).some((label) => label !== null);
@@ -151,12 +162,17 @@ function commandOf(version: number): Command {
 }
 
 /** Returns the parts that both versions have. */
-function partsOf(clock: Clock): { readonly tables: Tables; readonly queries: Queries } {
+function partsOf(
+  clock: Clock,
+  version = 0,
+): { readonly tables: Tables; readonly queries: Queries } {
   return {
     tables: { cells: table<Cell>(), receipts: table<Run>() },
     queries: {
-      look: ({ cells }) =>
-        Object.fromEntries(CELLS.map((cell) => [cell, labelOf(cells.get(cell))])),
+      look: ({ cells }) => ({
+        ...Object.fromEntries(CELLS.map((cell) => [cell, labelOf(cells.get(cell))])),
+        [VERSION_CELL]: String(version),
+      }),
       /** Reads one cell, waits so that the member applies other entries, and reads the others as a range. */
       async scan({ cells }, pauseMs) {
         const [first = "", ...others] = CELLS;
@@ -165,7 +181,7 @@ function partsOf(clock: Clock): { readonly tables: Tables; readonly queries: Que
         for (const cell of others) labels[cell] = null;
         const range = await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
         for (const { key, value } of range.entries) labels[key] = value.label;
-        return labels;
+        return { ...labels, [VERSION_CELL]: String(version) };
       },
     },
   };

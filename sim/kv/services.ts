@@ -18,7 +18,7 @@ import { SimClientLink } from "../network/client-link.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { addressOf } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
-import { CELL_PREFIX, ledgerOf } from "./ledger.ts";
+import { CELL_PREFIX, DEPLOYED, ledgerOf } from "./ledger.ts";
 import type { KvOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */
@@ -115,7 +115,7 @@ export class Services {
     if (rng.chance(10_000)) service.actor.gateUs = nowUs + 1000 * rng.between(10, 400);
     if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
     else if (rng.chance(200_000)) this.#useQuietKey(service, rng);
-    else if (rng.chance(150_000)) this.#look(service);
+    else if (rng.chance(150_000)) this.#look(service, rng);
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
@@ -142,9 +142,11 @@ export class Services {
     });
   }
 
-  #look(service: Service): void {
+  /** The code of a service can be older or newer than that of its member. */
+  #look(service: Service, rng: Rng): void {
+    const isNew = this.#world.schedule.deployAtMs !== undefined && rng.chance(500_000);
     this.#track(service, `look at ${CELL_PREFIX}`, async () => ({
-      labels: await service.kv.use(ledgerOf(service.clock)).look(),
+      labels: await service.kv.use(ledgerOf(service.clock, isNew ? DEPLOYED : undefined)).look(),
     }));
   }
 

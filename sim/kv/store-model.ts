@@ -9,6 +9,7 @@ import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/store/pr
 import type { Expectation, KvOperation } from "../../src/store/protocol/keys.ts";
 import { readOf } from "../../src/store/protocol/machine-calls.ts";
 import type { CallResult } from "../../src/store/protocol/machine-calls.ts";
+import { versionsIn } from "../../src/store/protocol/machine-versions.ts";
 import type {
   KvOperationResult,
   Lifetime,
@@ -67,6 +68,12 @@ export class StoreModel {
   readonly givenUp = new Set<string>();
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
+  /** Each version of a machine that has come into force, in the order of the log. */
+  raised: readonly {
+    readonly machine: string;
+    readonly version: number;
+    readonly index: LogIndex;
+  }[] = [];
   /** The sender of the current command. */
   #sender: Sender | undefined;
 
@@ -104,12 +111,20 @@ export class StoreModel {
     return found && fromStored(found.value);
   }
 
+  /** Returns the version of a machine that is in force after all entries up to `index`, or 0. */
+  versionAt(machine: string, index: LogIndex): number {
+    return (
+      this.raised.findLast((each) => each.machine === machine && each.index <= index)?.version ?? 0
+    );
+  }
+
   /** Returns an independent copy with the latest version of each key. */
   clone(): StoreModel {
     const versions = new Map([...this.#versions].map(([key, all]) => [key, all.slice(-1)]));
     const parts = [this.locks.clone(), this.jobs.clone(), this.schedules.clone()] as const;
     const copy = new StoreModel(versions, new Map(this.ends), ...parts);
     copy.origin = this.origin;
+    copy.raised = this.raised;
     return copy;
   }
 
@@ -186,6 +201,11 @@ export class StoreModel {
         return { status: "again" };
       case "effects":
         return this.#effects(command, moment);
+      case "raise-versions":
+        for (const [machine, version] of versionsIn(command.versions))
+          if (version > this.versionAt(machine, moment.index))
+            this.raised = [...this.raised, { machine, version, index: moment.index }];
+        return OK;
       case "grant-lease":
         this.locks.grant(command, moment, this.#sender);
         return OK;
@@ -348,7 +368,12 @@ export class StoreModel {
   }
 
   #effects(command: KvCommand<"effects">, moment: Moment): CallResult | EndResult {
-    const { reads, operations, outcome, job } = command;
+    const { reads, operations, outcome, job, by } = command;
+    const isInForce =
+      by === undefined
+        ? this.raised.length === 0
+        : by.version === this.versionAt(by.machine, moment.index);
+    if (!isInForce) return { status: "again" };
     for (const read of reads) {
       const current = readOf(read.key, this.at(read.key, moment.index)?.value);
       if (!deepEqual(read, current)) return { status: "again" };

@@ -9,6 +9,7 @@ import { MAX_CHUNK_BYTES } from "../../src/raft/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
+import { withDeployment } from "./deployment.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
 import { PROGRAM_TYPES } from "./schedule.ts";
 import type {
@@ -31,6 +32,8 @@ export interface GenerateOptions {
   readonly durationMs?: number;
   /** Operations per second of all clients together. Drawn from the seed if it is not given. */
   readonly operationsPerSecond?: number | undefined;
+  /** Whether some seeds have a deployment. Default true. */
+  readonly mayDeploy?: boolean;
 }
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
@@ -38,7 +41,15 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   if (profile === "raft") return generateForRaft(seed, options);
   const schedule = generateWith(seed, profile, options);
   if (profile === "calm") return schedule;
-  return withServices(withStaging(withOldFormat(withHostileClients(schedule))));
+  const varied = withServices(withStaging(withOldFormat(withHostileClients(schedule))));
+  return options.mayDeploy === false ? varied : withVersions(varied);
+}
+
+/** Deploys a version of the machine in a fifth of the seeds. */
+function withVersions(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate versions");
+  const isChosen = schedule.oldFormatUntilMs === undefined && rng.chance(200_000);
+  return isChosen ? withDeployment(schedule) : schedule;
 }
 
 /** Lets services read through their members, most often if they can use leases. */

@@ -216,6 +216,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, stateOnDisk: undefined },
     { ...schedule, stateOnDisk: schedule.stateOnDisk && {} },
     { ...schedule, oldFormatUntilMs: undefined },
+    { ...schedule, deployAtMs: undefined },
     { ...schedule, reportsCrashes: undefined },
     { ...schedule, verifyEveryMs: undefined },
     { ...schedule, servicesReadEveryMs: undefined },

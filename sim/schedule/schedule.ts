@@ -44,6 +44,8 @@ export interface Schedule {
   readonly stateOnDisk?: StateModel | undefined;
   /** Until this time, the store keeps format version 1, as if a member had an older build. */
   readonly oldFormatUntilMs?: number | undefined;
+  /** Members that start from this time on have a higher version of the machines. */
+  readonly deployAtMs?: number | undefined;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */

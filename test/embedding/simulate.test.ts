@@ -6,6 +6,7 @@ import { simulate, SimulationError } from "../../sim/custom/index.ts";
 import type { SimulateStoreOptions, StoreSeen } from "../../sim/custom/index.ts";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import type { KvJob } from "../../src/index.ts";
+import { newBilling, oldBilling } from "../kv/support/billing.ts";
 
 const SHORT = { members: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };
 
@@ -167,4 +168,27 @@ test("an invariant that returns a promise is a violation, because its error woul
   });
 
   expect(error.message).toContain("it must be synchronous");
+});
+
+test("with deploy, simulate finds a deployment that loses writes, and passes it with a version", async () => {
+  const optionsFor = (version?: number): SimulateStoreOptions => {
+    let highest = 0;
+    return {
+      ...SHORT,
+      durationMs: 2000,
+      profile: "calm",
+      machines: [oldBilling()],
+      deploy: [newBilling(version)],
+      workload: ({ db }) => db.use(oldBilling()).add(1),
+      invariant({ keys }) {
+        const stored = keys.get("billing/totals/all") as number | { cents: number } | undefined;
+        const total = typeof stored === "object" ? stored.cents : (stored ?? 0);
+        assert.ok(total === 0 || total >= highest, "the total has fallen");
+        highest = total;
+      },
+    };
+  };
+
+  expect((await violationOf(optionsFor())).message).toContain("the total has fallen");
+  await simulate(optionsFor(1));
 });

@@ -6,6 +6,7 @@ import { setTimeout as realSleep } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { defineMachine, defineQueue, table } from "../../src/index.ts";
 import { testCluster } from "../../src/store/testing/index.ts";
+import { newBilling, oldBilling } from "../kv/support/billing.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -283,4 +284,31 @@ test("invalid options and times are refused", async () => {
   for (const ms of [-1, 0.5, NaN, Infinity])
     await expect(db.advance(ms)).rejects.toMatchObject(invalid);
   await expect(db.grantLease({ ttlMs: 1 })).rejects.toMatchObject(invalid);
+});
+
+test("deploy runs two versions side by side, and calls take no time (store rule 153)", async () => {
+  const [old, next] = [oldBilling(1), newBilling(2)];
+  await using db = await testCluster({ machines: [old] });
+  const { add, total } = db.use(old);
+  const seen = [];
+
+  for (const [machine, members] of [
+    [next, 1],
+    [old, 1],
+    [next, 2],
+    [next, 3],
+  ] as const) {
+    await db.deploy([machine], { members });
+    await add(100);
+    await db.killLeader();
+    await add(100);
+    await db.advance(60_000);
+    seen.push(await total());
+  }
+
+  expect(seen.map(({ code }) => code)).toEqual(["old", "old", "new", "new"]);
+  expect(seen.at(-1)?.total).toBe(800);
+  await expect(db.deploy([old, next])).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
+  await db.deploy([old]);
+  await expect(add(1)).rejects.toThrow("deploy the old code as version 3");
 });

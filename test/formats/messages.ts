@@ -187,6 +187,7 @@ const status: Required<RemoteStatus> = {
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, roomBytes: -9 },
   space: "full",
   verification,
+  note: "a note",
 };
 
 /** The names are in the recordings, so they must not change. */

@@ -194,6 +194,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
     ],
     schedules: [{ after: "rarely", limit }, { limit }],
     subscriptions: [{ after: "news" }, {}],
+    version: [{ machine: "versioned", atLeast: 0 }],
     changes: [{ after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false }],
   };
   const all = Object.entries<readonly object[]>(examples).flatMap(([type, list]) =>

@@ -42,6 +42,9 @@ export async function fillStore(client: KvClient, propose: Propose): Promise<Rec
   await endJobs(client);
   await sendRareCommands(propose);
   await failJobs(client, propose);
+  await propose({ type: "raise-versions", versions: "versioned=2" });
+  // From now on, the effects of each machine name its version.
+  await client.use(seats).reserve("A2", "bob");
   const ids = { idempotencyKey: await beginSaga(client), twoPhase: await beginTwoPhase(client) };
   // The session keeps this result, which is too large for its own record.
   await client.put("large", "", { previous: true });

@@ -7,12 +7,14 @@ import { Rng } from "../../sim/util/random.ts";
 import { Members } from "../../src/raft/node/members/members.ts";
 import type { KvClientOptions } from "../../src/store/client/client.ts";
 import { OwnReads } from "../../src/store/client/own-reads.ts";
+import type { KvStoreOptions } from "../../src/store/member/kv-store.ts";
 import { serveOwnClient } from "../../src/store/member/own-client.ts";
 import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../src/store/protocol/board.ts";
 import type { Port } from "../../src/store/protocol/board.ts";
 import { keysWrittenBy } from "../../src/store/protocol/commands.ts";
 import { defineMachine, table } from "../../src/store/protocol/machines.ts";
 import { configuration } from "../core/support/world.ts";
+import { newBilling, oldBilling } from "./support/billing.ts";
 import { TestStore } from "./support/test-store.ts";
 import { World } from "./support/world.ts";
 
@@ -53,8 +55,11 @@ const shop = defineMachine("shop", {
 });
 
 /** Starts a cluster, and a client in the process of a follower. */
-async function setUp(options: Partial<KvClientOptions> = { consistency: "lease" }) {
-  const world = await World.start({ policy: () => [DELAY_MS] }, () => ({ machines: [shop] }));
+async function setUp(
+  options: Partial<KvClientOptions> = { consistency: "lease" },
+  store: (id: string) => KvStoreOptions = () => ({ machines: [shop] }),
+) {
+  const world = await World.start({ policy: () => [DELAY_MS] }, store);
   const { cluster } = world;
   const { clock } = cluster;
   onTestFinished(async () => {
@@ -355,4 +360,26 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
 
     expect(await outcomesOf(db)).toEqual(await outcomesOf(writer));
   });
+});
+
+test("store rule 155: a query runs in the caller's thread only while its version is in force", async () => {
+  const [old, next] = [oldBilling(1), newBilling(2)];
+  let machines = [old];
+  const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ machines }));
+  await warmUp(() => db.use(old).total());
+  expect(await observe(() => db.use(old).total())).toMatchObject({ asks: false, ms: 0 });
+  expect((await clock.settle(db.use(next).total())).code).toBe("old");
+  await expect(db.get("")).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
+
+  machines = [next];
+  for (const other of cluster.ids.filter((each) => each !== id)) {
+    await cluster.shutDown(other);
+    await cluster.boot(other);
+    await warmUp(() => db.use(old).total());
+  }
+  await clock.settle(db.waitForVersion(next));
+  await warmUp(() => db.use(next).total());
+
+  expect(await observe(() => db.use(next).total())).toMatchObject({ asks: false, ms: 0 });
+  expect((await clock.settle(db.use(old).total())).code).toBe("new");
 });

@@ -182,12 +182,12 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "configure-capacity", "report-stacks", "expire", "finish-call"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
-  ...all(LEADER, "format", "tick", "clock", "attendance", "effects"),
+  ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
 };
 
 const QUERY_ROWS: Record<MachineQuery["type"], string> = {
   ...all(STORE, "get", "range", "changes", "call", "leases", "locks", "request", "worker"),
-  ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions"),
+  ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "version"),
 };
 
 function all<Type extends string>(row: string, ...types: Type[]): Record<Type, string> {

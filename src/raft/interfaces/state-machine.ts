@@ -97,6 +97,12 @@ export interface StateMachine<
    */
   readonly formatVersion?: number | undefined;
   /**
+   * A text of at most 2,048 ASCII characters that this member announces to the others, for `LedCluster.voters`. It stays the same until a restart.
+   *
+   * @internal
+   */
+  readonly label?: string | undefined;
+  /**
    * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default they are equal. Only
    * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
@@ -278,6 +284,27 @@ export interface LedCluster {
   readonly wallTime?: number | undefined;
   /** The logger of the leader, for warnings that only one member should give. */
   readonly logger?: Logger | undefined;
+  /** @internal */
+  readonly voters?: Voters | undefined;
+}
+
+/**
+ * The voters that have responded to the leader within an election timeout, and the leader itself if it votes.
+ *
+ * @internal
+ */
+export interface Voters {
+  /** The `label` of the state machine of each, or `""` if it has none. */
+  readonly labels: readonly string[];
+  /** Whether no voter is missing. */
+  readonly areAllHere: boolean;
+  /** Returns whether the voters with such a label are a quorum, also during a change of the members. */
+  readonly isQuorum: (test: (label: string) => boolean) => boolean;
+  /**
+   * Starts a transfer of the leadership to a voter with such a label, and returns its name. Does nothing during another transfer, or if each of
+   * these voters has just failed to take over.
+   */
+  readonly handOver: (test: (label: string) => boolean) => string | undefined;
 }
 
 /**

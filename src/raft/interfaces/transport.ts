@@ -153,6 +153,8 @@ export interface PeerIdentity {
   readonly stateMachine: string;
   /** The kinds of messages that it understands: 2 from version 0.3.0 on, which also takes several chunks of a snapshot at once. If it is missing, it counts as 1. */
   readonly revision?: number | undefined;
+  /** A text of its state machine, if that has one. */
+  readonly label?: string | undefined;
 }
 
 /** A member to which the transport keeps a connection. */

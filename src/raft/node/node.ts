@@ -159,7 +159,7 @@ export class RaftNode<
     this.#removal = new Removal(settings, this.#driver);
     this.#healthLog = new HealthLog(settings.logger);
     this.#files = new FileWatch(settings);
-    this.#leaderTask = new LeaderTaskCaller(settings, this.#driver);
+    this.#leaderTask = new LeaderTaskCaller(settings, this.#driver, this.#handover);
     this.#events = new Events(this, settings.clock, this.#driver);
   }
 
@@ -587,6 +587,7 @@ type TaskDriver = Pick<
 class LeaderTaskCaller {
   readonly #settings: Settings;
   readonly #driver: TaskDriver;
+  readonly #handover: Handover;
   /** When the function was last called. */
   #calledAt = -Infinity;
   #calledInTerm = 0;
@@ -598,8 +599,9 @@ class LeaderTaskCaller {
     failed: () => void (this.#isWaiting = false),
   };
 
-  constructor(settings: Settings, driver: TaskDriver) {
+  constructor(settings: Settings, driver: TaskDriver, handover: Handover) {
     this.#settings = settings;
+    this.#handover = handover;
     this.#driver = driver;
   }
 
@@ -621,6 +623,7 @@ class LeaderTaskCaller {
       formatVersion: members.lowestFormatVersion(leadership),
       wallTime: clocks.agreedTime(),
       logger: this.#settings.logger,
+      voters: this.#handover.voters(leadership),
     });
     if (command === undefined) return;
     this.#isWaiting = true;

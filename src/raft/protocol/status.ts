@@ -12,7 +12,7 @@ import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-optio
 import { leaderHintRule } from "./responses.ts";
 
 /**
- * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk`, `space` and `verification`
+ * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk`, `space`, `verification` and `note`
  * are `undefined`, `traffic` is 0, and `members` only have their `id`, `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -49,6 +49,8 @@ export interface RemoteStatus {
   readonly space?: SpaceLevel | undefined;
   /** The last comparison of the members' states that the node knows of, without keys. */
   readonly verification?: Verification | undefined;
+  /** A text of the state machine for people. The store says which versions of machines the node has, and which are in force. */
+  readonly note?: string | undefined;
 }
 
 /**
@@ -113,6 +115,7 @@ const statusRule = namedFields({
   ),
   space: spaceRule,
   verification: optional(verificationRule),
+  note: optional(anyText),
 });
 
 /** Converts a status to plain data. Leaves out the fields that `RemoteStatus` does not have. */

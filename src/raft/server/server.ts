@@ -114,6 +114,8 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly writesIn?: ((command: Uint8Array) => number) | undefined;
   readonly rewriter?: Rewriter | undefined;
   readonly rights?: CommandRights | undefined;
+  /** Returns `RemoteStatus.note`. */
+  readonly note?: (() => string | undefined) | undefined;
   /** Returns the error for the client if this result of the state machine says that the command was rejected. */
   readonly errorIn?: ((result: unknown) => RaftError | undefined) | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
@@ -390,6 +392,7 @@ export class ClientServer<Query, Result, Answer>
           ...this.#host.status(),
           traffic: trafficOf(this.#shared),
           version: version(),
+          note: this.#options.note?.(),
         };
         const value = packStatus(this.#guard.visibleStatus(status));
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });

@@ -157,6 +157,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly name: string | undefined;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number | undefined;
+  readonly label: string | undefined;
   readonly stamper: StateMachine["stamper"];
   readonly stopsEarly: boolean;
   readonly records: StateMachine["records"];
@@ -206,6 +207,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#timeline = timeline;
     this.#marks = savedMarksIn(this.#tables);
     this.formatVersion = machine.formatVersion;
+    this.label = machine.label;
     this.stamper =
       machine.stamper && ((term, origin) => forSessions(machine.stamper?.(term, origin)));
     const records = machine.records?.bind(machine);

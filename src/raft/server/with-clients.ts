@@ -121,7 +121,7 @@ interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvision
 
 type OwnServer<Query> = Pick<
   ClientServerOptions<Query>,
-  "parseQuery" | "rewriter" | "rights" | "errorIn"
+  "parseQuery" | "rewriter" | "rights" | "errorIn" | "note"
 >;
 
 /** Like `withClients`, for valid options. */

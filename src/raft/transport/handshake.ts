@@ -50,6 +50,7 @@ const IDENTITY = {
   /** Random id of this start. */
   run: anyText,
   revision: optional(digits),
+  label: optional(anyText),
 };
 
 // The certificate proves only the name. Without this check, a member could act as a store of another member.

@@ -80,8 +80,8 @@ export interface StoreCalls {
 }
 
 /** Maximum time in milliseconds for which a command is repeated because the members do not know it. */
-const MAX_REPEATING_MS = 2000;
-const REPEAT_AFTER_MS = 50;
+export const MAX_REPEATING_MS = 2000;
+export const REPEAT_AFTER_MS = 50;
 
 /** The commands and queries whose results go to no code of the application. All others take turns at the event loop. */
 const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([

@@ -70,7 +70,7 @@ import type {
 } from "./lists.ts";
 import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
-import { machineClient } from "./machines.ts";
+import { machineClient, waitForVersion } from "./machines.ts";
 import type { Shortcuts } from "./machines.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
 import type { KvRange } from "./ranges.ts";
@@ -385,6 +385,15 @@ export class KvClient implements AsyncDisposable {
     options: ReadOptions = {},
   ): MachineClient<Definition> {
     return machineClient(this.#store, this.#ids, machine, options, this.#own);
+  }
+
+  /**
+   * Waits until the `version` of a machine is in force, or a higher one, and resolves with the version in force. From then on, no older
+   * version runs, so a migration can begin. It has no time limit by default. Rejects like a read, and with `RAFT_FORMAT_VERSION` while a member
+   * runs quorate 0.2.0.
+   */
+  waitForVersion(machine: Machine, options: CallOptions = {}): Promise<number> {
+    return waitForVersion(this.#store, this.#calls.settings.clock, machine, options);
   }
 
   /**

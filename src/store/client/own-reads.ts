@@ -16,6 +16,7 @@ import { validateOptions } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/board.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
+import { VERSIONS_KEY, versionsIn } from "../protocol/machine-versions.ts";
 import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine, QueryTable } from "../protocol/machines.ts";
 import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
@@ -29,8 +30,8 @@ import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
 
-/** Maximum number of keys that one call of a query loads. The next call can load more of them. */
-const MAX_LOADS = 8;
+/** Maximum number of keys that one call of a query loads, with `VERSIONS_KEY`. The next call can load more of them. */
+const MAX_LOADS = 9;
 
 /** A query with more reads, or with longer arguments, runs on a member. It could exceed the limits that members enforce. */
 const MAX_READS = 64;
@@ -54,6 +55,8 @@ export class OwnReads implements Shortcuts {
   /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
+  /** The last value of `VERSIONS_KEY`, and its meaning. */
+  #inForce = { text: "", versions: versionsIn("") };
 
   /** Takes over the reads of this client. */
   constructor(client: KvClient) {
@@ -80,7 +83,7 @@ export class OwnReads implements Shortcuts {
     const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
     const member = isValid ? this.#memberFor(options) : undefined;
     const consistency = member && (options.consistency ?? this.#calls.settings.consistency);
-    if (member === undefined || consistency === "local")
+    if (member === undefined || consistency === "local" || key === VERSIONS_KEY)
       return this.#store.get(key, fromStored, options);
     const now = this.#clock.now();
     const isLease = consistency === "lease";
@@ -179,6 +182,9 @@ export class OwnReads implements Shortcuts {
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
     if (!member.hasLease(now)) return undefined;
+    const inForce = member.kept(VERSIONS_KEY);
+    if (inForce === undefined || !member.isCurrent(inForce)) return VERSIONS_KEY;
+    if (!this.#isIn(inForce.value as string, machine)) return undefined;
     let readsLeft = MAX_READS;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
@@ -210,6 +216,12 @@ export class OwnReads implements Shortcuts {
       end ??= { run: undefined };
     }
     return end.run;
+  }
+
+  /** Returns whether the caller's code of the machine has one of these versions. */
+  #isIn(text: string, { name, version }: Machine): boolean {
+    if (text !== this.#inForce.text) this.#inForce = { text, versions: versionsIn(text) };
+    return this.#inForce.versions.get(name) === version;
   }
 
   #deadlineOf({ timeoutMs = this.#calls.settings.timeoutMs }: ReadOptions, now: number): number {

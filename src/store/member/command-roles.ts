@@ -72,6 +72,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   clock: "member",
   attendance: "member",
   effects: "member",
+  "raise-versions": "member",
 };
 
 const senders: ReadonlyMap<string | undefined, string> = new Map(Object.entries(SENDERS));

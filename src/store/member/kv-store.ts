@@ -30,6 +30,7 @@ import type { KvAnswer } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { storeRights } from "./command-roles.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
+import { Deployment } from "./machines/deployment.ts";
 import { QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
@@ -105,6 +106,8 @@ export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}
   );
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
   const machine = new KvMachine(tables, { formatVersion, clock, watchHistoryBytes });
+  const deployment = new Deployment(machines, machine);
+  machine.label = deployment.label;
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },
@@ -113,10 +116,11 @@ export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}
       isProvisional: (result) => result === AGAIN,
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
       serverOf(host) {
-        const runner = { host, machines: byName, clock, timeLimit };
+        const runner = { host, machines: byName, clock, timeLimit, deployment };
         const queries = new QueryRunner(runner);
         return {
           rights: storeRights,
+          note: () => deployment.describe(),
           errorIn: (result) =>
             (result as KvResult).status === "excessive"
               ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)
@@ -137,7 +141,7 @@ export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}
     onClient,
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
-      const command = machine.commandDue(cluster);
+      const command = deployment.commandDue(cluster) ?? machine.commandDue(cluster);
       if (command === undefined) return undefined;
       return encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
     },

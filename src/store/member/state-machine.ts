@@ -52,6 +52,7 @@ import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
+import { textOfVersions, VERSIONS_KEY } from "../protocol/machine-versions.ts";
 import type {
   MachineAnswer,
   MachineQuery,
@@ -74,6 +75,7 @@ import { Keys } from "../state/keys.ts";
 import type { Expiries } from "../state/keys.ts";
 import { Leases } from "../state/leases.ts";
 import { Locks } from "../state/locks.ts";
+import { VersionsInForce } from "../state/machine-versions.ts";
 import type { Handlers, Moment } from "../state/moment.ts";
 import { OverdueReads } from "./overdue-reads.ts";
 import { Scans } from "./scans.ts";
@@ -129,7 +131,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   readonly name: string = STORE_NAME;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number;
+  label: string | undefined;
   // The replicated state.
+  readonly versions: VersionsInForce;
   readonly #tables: UndoableTables;
   readonly #format: Format;
   readonly #deadlines: Deadlines;
@@ -171,6 +175,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#watches = new Watches(clock, watchHistoryBytes);
     this.#tables = new UndoableTables(tables, () => this.#pause());
     this.#format = new Format(this.#tables, formatVersion);
+    this.versions = new VersionsInForce(this.#tables);
     this.#deadlines = new Deadlines(this.#tables);
     this.#leases = new Leases(this.#tables, this.#deadlines, this.#format);
     this.#locks = new Locks(this.#tables, this.#leases, (id) => notifier.notify(subjectOf(id)));
@@ -205,6 +210,10 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#handlers = this.#createHandlers();
     this.durable = tables.durable && loadWhenOpen(tables.durable, () => this.#load());
     this.formatVersion = formatVersion;
+  }
+
+  get format(): Pick<Format, "version"> {
+    return this.#format;
   }
 
   apply(commands: readonly AppliedCommand[]): readonly KvResult[] | Promise<readonly KvResult[]> {
@@ -320,6 +329,12 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   ): StoreAnswer | Wait | Promise<StoreAnswer | Wait> {
     switch (query.type) {
       case "get": {
+        if (query.key === VERSIONS_KEY)
+          return {
+            type: "get",
+            found: { value: textOfVersions(this.versions.all), index: 0 },
+            expires: false,
+          };
         const found = this.#keys.get(query.key);
         const expires = found !== undefined && this.#expiries.has(query.key);
         const rest = expires ? this.#lifetimeOf(query.key, agreedTime) : undefined;
@@ -334,6 +349,11 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
         );
       case "visit":
         return query.visit(this.#keys, this.#views) ?? NOTHING;
+      case "version": {
+        const version = this.#format.version < 2 ? undefined : this.versions.of(query.machine);
+        const isEarly = version !== undefined && version < query.atLeast;
+        return isEarly ? this.#notifier.wait(VERSIONS_KEY) : { type: "version", version };
+      }
       case "leases":
         return this.#scans.run(() => this.#leases.list(query));
       case "locks":
@@ -375,6 +395,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
 
   async #load(): Promise<void> {
     this.#format.load();
+    this.versions.load();
     this.#keys.load();
     await this.#deadlines.load();
     await this.#jobs.finished.deadlines.load();
@@ -521,7 +542,15 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       transaction: (command, moment) => runSteps(executeTransaction(command, moment, state)),
       call: () => AGAIN,
       "finish-call": () => AGAIN,
-      effects: (command, moment) => runSteps(executeEffects(command, moment, state, execute)),
+      effects: (command, moment) =>
+        this.versions.allow(command)
+          ? runSteps(executeEffects(command, moment, state, execute))
+          : AGAIN,
+      "raise-versions": ({ versions }) => {
+        this.versions.raise(versions);
+        this.#notifier.notify(VERSIONS_KEY);
+        return OK;
+      },
       "grant-lease": (command, moment) => {
         this.#leases.grant(command, moment, this.#sender);
         return OK;

@@ -37,6 +37,7 @@ import { keyOperations } from "./keys.ts";
 import { leaseCommands } from "./leases.ts";
 import { lockCommands } from "./locks.ts";
 import { machineCommands } from "./machine-calls.ts";
+import { VERSIONS_KEY } from "./machine-versions.ts";
 import { isDataText } from "./plain-data.ts";
 import type { Bare, OperationResult } from "./results.ts";
 import { scheduleCommands } from "./schedules.ts";
@@ -346,6 +347,7 @@ export function keysAndWritesIn(given: KvCommand): readonly KeyItem[] {
 /** Returns all keys that a command can change, except those that expire. */
 export function keysWrittenBy(given: KvCommand): readonly string[] {
   if (given.type === "pack") return given.puts.map(({ key }) => key);
+  if (given.type === "raise-versions") return [VERSIONS_KEY];
   const all = Object.hasOwn(keyOperations, given.type) ? [given] : operationsIn(given);
   return (all as readonly TransactionOperation[]).flatMap((each) =>
     each.type === "get" || isJobOperation(each) ? [] : each.key,

@@ -4,11 +4,12 @@
  */
 
 import { createHash } from "node:crypto";
-import { anyText, appended, arrayOf, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import { anyText, appended, arrayOf, fields, natural, ruleOf, variants } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
 import { isDataText } from "./plain-data.ts";
+import type { Bare } from "./results.ts";
 import { adviceForAll, excessOf, MAX_TRANSACTION_ITEMS, operationList } from "./transactions.ts";
 import { isStoredText, keyFrom, lengthOf, sameValue, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -59,6 +60,8 @@ const effects = {
   outcome,
   /** The job that ends together with the operations. They replace those of its end. */
   job: appended(fields({ ...leaseRequest, end: endAfterCommandRule })),
+  /** The code that has run. It is missing until any machine has a version in force. */
+  by: appended(fields({ machine: name, version: natural })),
 };
 
 export const machineCommands = {
@@ -75,7 +78,7 @@ export const machineCommands = {
     whenDiskIsFull: "accept",
     since: 2,
   }),
-  /** Executes the operations if all keys that were read still have their values. Otherwise its result is `AGAIN`. */
+  /** Executes the operations if all keys that were read still have their values, and the code is in force. Otherwise its result is `AGAIN`. */
   effects: command({
     fields: effects,
     problem: ({ reads, operations }) => excessOf(reads.length + operations.length),
@@ -85,11 +88,28 @@ export const machineCommands = {
       // Work that has begun goes on, as with `finish`.
       return job !== undefined && advice === "refuse" ? "use-reserve" : advice;
     },
-    since: ({ job }) => (job === undefined ? 1 : 2),
+    since: ({ job, by }) => ((job ?? by) === undefined ? 1 : 2),
+  }),
+  /** Brings higher versions of machines into force. See `machine-versions.ts` for the text. Only the leader sends it. */
+  "raise-versions": command({
+    fields: { versions: anyText },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+    since: 2,
   }),
 };
 
-export const machineQueries = { call: target };
+export const machineQueries = {
+  call: target,
+  /** Waits until this version of a machine, or a higher one, is in force. */
+  version: { machine: name, atLeast: natural },
+};
+
+export interface VersionAnswer {
+  readonly type: "version";
+  /** `undefined` in format version 1. */
+  readonly version: number | undefined;
+}
 
 export interface CallAnswer {
   readonly type: "call";

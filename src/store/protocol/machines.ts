@@ -5,6 +5,7 @@ import {
   anyFunction,
   checkOptions,
   format,
+  integer,
   isObject,
   must,
   throwIfInvalid,
@@ -102,6 +103,7 @@ export interface Machine<
   Queries = Functions<never>,
 > {
   readonly name: string;
+  readonly version?: number | undefined;
   readonly tables: Tables;
   readonly commands: Commands;
   readonly queries: Queries;
@@ -200,6 +202,9 @@ export function table(schema?: StandardSchema): TableDefinition {
  *
  * **A query** only reads, on any member. It can be `async` for up to 5 seconds.
  *
+ * **`version`** is a whole number from 1 to 10^14. Raise it when old code must not run after new code. A higher version comes into force when a
+ * majority of the voters has it, and only the version in force runs. No version counts as 0. See docs/machines.md.
+ *
  * Arguments, results and values are plain data of at most 1 MiB each. The arguments of a query have at most 16 KiB together. The tables are
  * keys of the store with the prefix `MACHINE/TABLE/`.
  */
@@ -210,6 +215,7 @@ export function defineMachine<
 >(
   name: string,
   definition: {
+    readonly version?: number | undefined;
     readonly tables?: Tables;
     readonly commands?: Commands & Checked<Commands, false>;
     readonly queries?: Queries & Checked<Queries, true>;
@@ -217,14 +223,15 @@ export function defineMachine<
 ): Machine<Tables, Declared<Commands>, Declared<Queries>> {
   throwIfInvalid(nameRule("the name of a machine", name));
   checkOptions(definition, {
+    version: integer(1, 10 ** 14),
     tables: entriesOf(must("a result of table()", isObject), RESERVED_TABLES),
     commands: entriesOf(anyFunction, RESERVED_CALLS),
     queries: entriesOf(anyFunction, RESERVED_CALLS),
   });
-  const { tables = {}, commands = {}, queries = {} } = definition;
+  const { version, tables = {}, commands = {}, queries = {} } = definition;
   const twice = Object.keys(commands).filter((each) => Object.hasOwn(queries, each));
   throwIfInvalid(twice.map((each) => `${name}.${each} cannot be both a command and a query`));
-  const machine = Object.freeze({ [MARK]: true, name, tables, commands, queries });
+  const machine = Object.freeze({ [MARK]: true, name, version, tables, commands, queries });
   return machine as unknown as Machine<Tables, Declared<Commands>, Declared<Queries>>;
 }
 

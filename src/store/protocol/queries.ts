@@ -17,7 +17,7 @@ import type { AnswerOfLeases } from "./leases.ts";
 import { lockQueries } from "./locks.ts";
 import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
-import type { CallAnswer } from "./machine-calls.ts";
+import type { CallAnswer, VersionAnswer } from "./machine-calls.ts";
 import type { KvAnswer } from "./results.ts";
 import { copyOf } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -37,7 +37,13 @@ export type MachineQuery = Variant<typeof queries>;
 
 /** An answer. It has the `type` of its query. */
 export type MachineAnswer =
-  KvAnswer | AnswerOfLeases | AnswerOfLocks | AnswerOfJobs | ChangesAnswer | CallAnswer;
+  | KvAnswer
+  | AnswerOfLeases
+  | AnswerOfLocks
+  | AnswerOfJobs
+  | ChangesAnswer
+  | CallAnswer
+  | VersionAnswer;
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;

@@ -60,6 +60,11 @@ export interface TestCluster extends KvClient {
    * cluster's time. Calls that are in flight continue with the new leader.
    */
   killLeader(): Promise<void>;
+  /**
+   * Restarts one member after the other with these machines, like `killLeader`. With `members`, from 1 to 3, it restarts only so many, always
+   * beginning with the same one. So a new `version` comes into force with 2, and not with 1. Rejects with `RAFT_INVALID_OPTION`.
+   */
+  deploy(machines: readonly Machine[], options?: { readonly members?: number }): Promise<void>;
   /** Returns another client, which acts as another instance of your service. */
   connect(): TestInstance;
 }
@@ -281,6 +286,15 @@ class Controls extends Instance implements TestCluster {
 
   killLeader(): Promise<void> {
     return this.#world.control(() => this.#world.members.killLeader());
+  }
+
+  async deploy(
+    machines: readonly Machine[],
+    options: { readonly members?: number } = {},
+  ): Promise<void> {
+    checkOptions(options, { members: integer(1, MEMBERS.length) });
+    const { members = MEMBERS.length } = options;
+    await this.#world.control(() => this.#world.members.deploy(machines, members));
   }
 
   connect(): TestInstance {

@@ -42,6 +42,8 @@ export class TestMembers {
   readonly #loop: TestLoop;
   readonly #random: () => number;
   readonly #store: KvStoreOptions;
+  /** The machines of the members that `deploy` has restarted. */
+  readonly #deployed = new Map<string, KvStoreOptions["machines"]>();
   readonly #running = new Set<Member>();
   /** The last commit index for which the leader was asked to send heartbeats. */
   #announced = 0;
@@ -60,9 +62,22 @@ export class TestMembers {
   }
 
   async killLeader(): Promise<void> {
-    const leader = this.#leader ?? (await this.#elect());
-    const { node, disk, clock, storeClock } = leader;
-    this.#running.delete(leader);
+    await this.#restart(this.#leader ?? (await this.#elect()));
+  }
+
+  async deploy(machines: KvStoreOptions["machines"], count: number): Promise<void> {
+    // Invalid machines must stop no member.
+    kvStore({ machines });
+    for (const { id } of MEMBERS.slice(0, count)) {
+      this.#deployed.set(id, machines);
+      const member = [...this.#running].find(({ node }) => node.id === id);
+      if (member !== undefined) await this.#restart(member);
+    }
+  }
+
+  async #restart(member: Member): Promise<void> {
+    const { node, disk, clock, storeClock } = member;
+    this.#running.delete(member);
     clock.stop();
     storeClock.stop();
     disk.crash();
@@ -105,6 +120,7 @@ export class TestMembers {
     const agenda = new Agenda();
     const store = kvStore({
       ...this.#store,
+      machines: this.#deployed.get(id) ?? this.#store.machines,
       clock: storeClock,
       tables: agenda.tables,
       sessionTimeoutMs: Number.MAX_SAFE_INTEGER,

@@ -277,6 +277,19 @@ export const EXAMPLES: {
       },
       "00 94 a765666665637473 9193a16b01d40000 90 92a872657475726e656402",
     ],
+    [
+      {
+        type: "effects",
+        by: { machine: "m", version: 2 },
+        reads: [],
+        operations: [],
+        outcome: { type: "returned", value: 2 },
+      },
+      "00 96 a765666665637473 90 90 92a872657475726e656402 d40000 92a16d02",
+    ],
+  ],
+  "raise-versions": [
+    [{ type: "raise-versions", versions: "m=2" }, "00 92 ae72616973652d76657273696f6e73 a36d3d32"],
   ],
   clock: [
     [

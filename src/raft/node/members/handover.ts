@@ -4,9 +4,15 @@
  */
 
 import { nameOf } from "../../core/founding.ts";
-import { lastConfiguration } from "../../core/membership.ts";
+import { isVoter, lastConfiguration, membersOf } from "../../core/membership.ts";
+import type { Progress } from "../../core/progress.ts";
+import { hasQuorum } from "../../core/quorum.ts";
 import { configurationOf } from "../../core/state.ts";
+import type { Leadership } from "../../core/state.ts";
+import { maySucceed } from "../../core/transfer.ts";
+import type { NodeId } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
+import type { Voters } from "../../interfaces/state-machine.ts";
 import { format } from "../../util/check-options.ts";
 import { Call } from "../call.ts";
 import type { Driver } from "../driver.ts";
@@ -25,12 +31,18 @@ type HandoverDriver = Pick<
   | "report"
   | "submitRead"
   | "proposals"
+  | "members"
 >;
+
+/** Election timeouts between two transfers to one voter that the state machine wants. A transfer that fails stops writes for one of them. */
+const TIMEOUTS_BETWEEN_TRANSFERS = 4;
 
 export class Handover {
   readonly #settings: Settings;
   readonly #driver: HandoverDriver;
   readonly #waiters: Waiters;
+  /** When `voters` has last started a transfer to each member in this term. */
+  readonly #askedAt = new WeakMap<Progress, number>();
 
   constructor(settings: Settings, driver: HandoverDriver, waiters: Waiters) {
     this.#settings = settings;
@@ -63,6 +75,39 @@ export class Handover {
       const who = target === undefined ? "no other voter has" : `${format(target)} has not`;
       throw new RaftError("RAFT_TRANSFER_FAILED", `${who} taken over`);
     });
+  }
+
+  /** Implements `LedCluster.voters`. */
+  voters({ progress, transfer }: Leadership): Voters {
+    const { state } = this.#driver.raft;
+    const { now, options } = state;
+    const configuration = configurationOf(state);
+    const all = membersOf(configuration).filter(({ id }) => isVoter(configuration, id));
+    const labels = new Map<NodeId, string>();
+    for (const { id } of all) {
+      const peer = id === options.id ? this.#settings : this.#driver.members.introductionOf(id);
+      const heardAt = id === options.id ? now : (progress.get(id)?.heardAt ?? -Infinity);
+      if (peer !== undefined && now - heardAt < options.electionTimeoutMs)
+        labels.set(id, peer.label ?? "");
+    }
+    const passes = (id: NodeId, test: (label: string) => boolean): boolean =>
+      labels.has(id) && test(labels.get(id) ?? "");
+    const pauseMs = TIMEOUTS_BETWEEN_TRANSFERS * options.electionTimeoutMs;
+    return {
+      labels: [...labels.values()],
+      areAllHere: labels.size === all.length,
+      isQuorum: (test) => hasQuorum(configuration, (id) => passes(id, test)),
+      handOver: (test) => {
+        const [best] = [...progress.values()]
+          .filter(({ id }) => passes(id, test) && maySucceed(state, id))
+          .filter((peer) => now >= (this.#askedAt.get(peer) ?? -Infinity) + pauseMs)
+          .toSorted((a, b) => b.matchIndex - a.matchIndex || b.heardAt - a.heardAt);
+        if (best === undefined || transfer !== undefined) return undefined;
+        this.#askedAt.set(best, now);
+        this.#driver.report({ type: "transfer", target: best.id });
+        return nameOf(best.id);
+      },
+    };
   }
 
   /** Whether this member leads and another voter could take over now. */

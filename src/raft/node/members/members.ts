@@ -278,7 +278,8 @@ export function introductionOf(
     raft,
     formatVersion,
     stateMachineName,
-  }: Pick<Settings, "name" | "address" | "raft" | "formatVersion" | "stateMachineName">,
+    label,
+  }: Pick<Settings, "name" | "address" | "raft" | "formatVersion" | "stateMachineName" | "label">,
 ): PeerIdentity {
   return {
     name,
@@ -288,6 +289,7 @@ export function introductionOf(
     formatVersion,
     stateMachine: stateMachineName,
     revision: REVISION,
+    label,
   };
 }
 

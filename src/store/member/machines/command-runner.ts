@@ -147,6 +147,7 @@ export class CommandRunner implements Rewriter {
   #turn(keys: Keys): void {
     if (this.#isDraining) return;
     this.#dropAbandoned();
+    this.#dropEarly();
     const { role, id } = this.#runner.host.status();
     if (role === "leader") this.#runSome(keys, id);
     // The node refuses these calls, and names the leader.
@@ -162,8 +163,18 @@ export class CommandRunner implements Rewriter {
     for (const call of abandoned) this.#fail(call, error);
   }
 
+  /** Returns calls to their clients if another member or another version will soon run them. */
+  #dropEarly(): void {
+    const { deployment, host } = this.#runner;
+    for (const call of this.#waiting.splice(0)) {
+      const refusal = deployment.refusalOf(call.command.machine, host);
+      if (refusal?.code === "RAFT_OVERLOADED") this.#fail(call, refusal);
+      else this.#waiting.push(call);
+    }
+  }
+
   #runSome(keys: Keys, leader: string): void {
-    const { machines, timeLimit, host } = this.#runner;
+    const { machines, timeLimit, host, deployment } = this.#runner;
     let damage: { readonly error: unknown } | undefined;
     const state: RunState = {
       checkTime: () => timeLimit.check(),
@@ -186,7 +197,10 @@ export class CommandRunner implements Rewriter {
       const run = new Run(command, state);
       current = run;
       const machine = machines.get(command.machine);
-      if (isKnown(machine, "commands", command)) run.execute(machine);
+      // This error passes the log, because an earlier copy of the call may have a result.
+      const refusal = deployment.refusalOf(command.machine, host);
+      if (refusal !== undefined) run.fail(refusal);
+      else if (isKnown(machine, "commands", command)) run.execute(machine);
       else run.fail(unknownError(command, machine !== undefined, leader));
       previous = run;
       return run;
@@ -202,7 +216,8 @@ export class CommandRunner implements Rewriter {
       const { effects, writes, bug } = runs[at] as Run;
       if (bug !== undefined) host.logger.warn(bug);
       this.#noteWrites(writes);
-      this.#propose(call, entryFor(call, effects), writes);
+      const by = deployment.authorOf(call.command.machine);
+      this.#propose(call, entryFor(call, by ? { ...effects, by } : effects), writes);
     }
   }
 

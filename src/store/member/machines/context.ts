@@ -4,12 +4,14 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ClientHost } from "../../../raft/server/server.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import type { Machine } from "../../protocol/machines.ts";
+import type { Deployment } from "./deployment.ts";
 import type { TimeLimit } from "./time-limit.ts";
 
 export interface Runner {
   readonly host: ClientHost<StoreQuery>;
   /** The machines of this member, by name. */
   readonly machines: ReadonlyMap<string, Machine>;
+  readonly deployment: Deployment;
   readonly clock: Clock;
   readonly timeLimit: TimeLimit;
 }

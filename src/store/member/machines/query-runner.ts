@@ -34,6 +34,9 @@ const MAX_LENGTH_OF_ALL = MAX_TOUCHED_LENGTH;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
+/** Another version has come into force since the query arrived. The client repeats it. */
+const OUTDATED = rejection("RAFT_OVERLOADED", "the version of the machine has just changed");
+
 interface Query extends Task {
   allowance: Allowance;
   /** Whether other queries have left no room for this one. */
@@ -66,15 +69,21 @@ export class QueryRunner {
 
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
   queryFor(target: Target, reader: Reader): VisitQuery {
-    const machine = this.#runner.machines.get(target.machine);
+    const { machines, deployment, host } = this.#runner;
+    const refusal = deployment.refusalOf(target.machine, host);
+    if (refusal !== undefined) throw refusal;
+    const machine = machines.get(target.machine);
     if (isKnown(machine, "queries", target))
       return {
         type: "visit",
         start: `${machine.name}/`,
         end: endOfPrefix(`${machine.name}/`),
-        visit: (_, views) => this.#ask(machine, target, views.open(machine.name), reader),
+        visit: (_, views) => {
+          if (!deployment.has(machine.name)) throw OUTDATED;
+          return this.#ask(machine, target, views.open(machine.name), reader);
+        },
       };
-    const { id, role, leaderHint: leader } = this.#runner.host.status();
+    const { id, role, leaderHint: leader } = host.status();
     if (role === "leader") throw unknownError(target, machine !== undefined, id);
     const text = `this member does not know ${target.machine}.${target.name}`;
     throw rejection("RAFT_NOT_LEADER", text, { leader });

@@ -281,11 +281,16 @@ function toText(reports: readonly Report[]): string {
       ? [`${reply.status.id} has answered through ${reply.through}, and not at its own address.`]
       : [],
   );
+  const notes = reports.flatMap((reply) =>
+    "status" in reply && reply.status.note !== undefined
+      ? [`${reply.status.id} ${visible(reply.status.note)}.`]
+      : [],
+  );
   const [check] = reports
     .flatMap((reply) => ("status" in reply && reply.status.verification) || [])
     .toSorted((a, b) => b.term - a.term || b.number - a.number);
   const decorated = lines.map((line, at) => decorate(line, reports[at - 1]));
-  return [...decorated, ...remarks, ...remarksOnCheck(check)].join("\n");
+  return [...decorated, ...remarks, ...notes, ...remarksOnCheck(check)].join("\n");
 }
 
 function rowOf(reply: Report): readonly string[] {

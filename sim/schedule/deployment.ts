@@ -1,0 +1,33 @@
+/** Adds a rolling deployment of new machines to a schedule. */
+
+import { Rng } from "../util/random.ts";
+import type { Action } from "./action.ts";
+import type { Schedule } from "./schedule.ts";
+
+/**
+ * Restarts one node after the other, from `deployAtMs` on. After each restart, the leadership goes to that node and then to the last one, because
+ * old code does its harm when it runs after new code.
+ */
+export function withDeployment(schedule: Schedule): Schedule {
+  const { seed, nodes, durationMs, faults } = schedule;
+  const rng = new Rng(seed, "generate deployment");
+  const deployAtMs = Math.floor((durationMs * rng.between(20, 40)) / 100);
+  const order = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
+  const actions = order.flatMap((slot): Action[] => [
+    { type: "crash", target: slot, downMs: rng.pick([1, 20, 100]) },
+    { type: "transfer", to: slot },
+    { type: "transfer", to: order.at(-1) ?? slot },
+  ]);
+  const stepMs = (durationMs - deployAtMs) / actions.length;
+  const firstId = Math.max(0, ...faults.map(({ id }) => id)) + 1;
+  const added = actions.map((action, at) => {
+    const atMs = deployAtMs + Math.floor((at + rng.fraction()) * stepMs);
+    return { id: firstId + at, when: { type: "at", atMs }, action } as const;
+  });
+  return { ...schedule, deployAtMs, faults: [...faults, ...added] };
+}
+
+/** Returns whether a member that starts at this time gets the new machines. */
+export function isDeployed({ deployAtMs = Infinity }: Schedule, nowUs: number): boolean {
+  return nowUs >= 1000 * deployAtMs;
+}

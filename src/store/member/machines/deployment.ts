@@ -1,0 +1,184 @@
+/**
+ * Decides which version of a machine runs while the members have different ones.
+ *
+ * The leader brings a higher version into force when a quorum has it. So every later quorum has a member with this version. Only such a member
+ * runs the machine, and a leader without it hands over. Safety does not rest on the leader: `apply` refuses the effects of any other version.
+ */
+
+import { rejection } from "../../../raft/errors.ts";
+import type { RaftError } from "../../../raft/errors.ts";
+import type { LedCluster, Voters } from "../../../raft/interfaces/state-machine.ts";
+import type { RemoteStatus } from "../../../raft/protocol/status.ts";
+import { throwIfInvalid } from "../../../raft/util/check-options.ts";
+import type { KvCommand } from "../../protocol/commands.ts";
+import { textOfVersions, versionsIn, versionsOf } from "../../protocol/machine-versions.ts";
+import type { Versions } from "../../protocol/machine-versions.ts";
+import type { Machine } from "../../protocol/machines.ts";
+import type { VersionsInForce } from "../../state/machine-versions.ts";
+
+/** Maximum length of the versions of a member as a text. It must fit into a handshake. */
+const MAX_LABEL_LENGTH = 2048;
+
+/** Time in milliseconds for which calls wait for a silent member, which may be restarting with the version that they need. */
+const PATIENCE_MS = 10_000;
+
+interface Host {
+  status(): Pick<RemoteStatus, "id" | "role" | "currentTerm" | "leaderHint">;
+}
+
+/** A time in which this member leads without all versions in force, and can do nothing about it. */
+interface Impasse {
+  readonly term: number;
+  readonly inForce: Versions;
+  /** A cluster time. */
+  readonly since: number;
+  /** Whether calls fail, instead of waiting. */
+  isFinal: boolean;
+}
+
+export class Deployment {
+  /** The text with which this member announces its versions. `undefined` if it has none. */
+  readonly label: string | undefined;
+  readonly #inForce: VersionsInForce;
+  readonly #machines: readonly Machine[];
+  readonly #own: Versions;
+  readonly #format: { readonly version: number };
+  #impasse: Impasse | undefined;
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  constructor(
+    machines: readonly Machine[],
+    state: { readonly versions: VersionsInForce; readonly format: { readonly version: number } },
+  ) {
+    this.#machines = machines;
+    this.#own = versionsOf(machines);
+    this.#inForce = state.versions;
+    this.#format = state.format;
+    const label = textOfVersions(this.#own);
+    if (label.length > MAX_LABEL_LENGTH)
+      throwIfInvalid([
+        `the names and versions of the machines must have at most ${MAX_LABEL_LENGTH} characters together, not ${label.length}`,
+      ]);
+    this.label = label === "" ? undefined : label;
+  }
+
+  /**
+   * Returns the error for a call of a machine whose version in force this member lacks, otherwise `undefined`. Clients repeat the call after
+   * `RAFT_NOT_LEADER` and `RAFT_OVERLOADED`.
+   */
+  refusalOf(machine: string, host: Host): RaftError | undefined {
+    if (this.has(machine)) return undefined;
+    const { id, role, currentTerm, leaderHint: leader } = host.status();
+    const text = `${id} ${this.#difference(machine)}`;
+    if (role !== "leader") return rejection("RAFT_NOT_LEADER", text, { leader });
+    if (this.#impasseIn(currentTerm)?.isFinal !== true)
+      return rejection("RAFT_OVERLOADED", `the leader ${text}: the call waits for the deployment`);
+    const code = this.#format.version < 2 ? "RAFT_FORMAT_VERSION" : "RAFT_INVALID_COMMAND";
+    return rejection(code, `the leader ${text}: ${this.#adviceOn(machine)}`);
+  }
+
+  /** Returns whether this member has the version of the machine that is in force. */
+  has(machine: string): boolean {
+    return (this.#own.get(machine) ?? 0) === this.#inForce.of(machine);
+  }
+
+  /** Returns the field `by` for effects that this member has computed just now. */
+  authorOf(machine: string): KvCommand<"effects">["by"] {
+    if (this.#inForce.all.size === 0) return undefined;
+    return { machine, version: this.#inForce.of(machine) };
+  }
+
+  /** Describes the versions for an operator. Returns `undefined` if no machine has one. */
+  describe(): string | undefined {
+    const parts = this.#names.map((name) =>
+      this.has(name) ? `runs version ${this.#inForce.of(name)} of ${name}` : this.#difference(name),
+    );
+    return parts.length === 0 ? undefined : parts.join("; ");
+  }
+
+  /** Does the work of the leader. Returns a command that it should propose now. */
+  commandDue(cluster: LedCluster): KvCommand | undefined {
+    const { voters, logger, formatVersion = 0 } = cluster;
+    if (voters === undefined) return undefined;
+    const former = this.#impasseIn(cluster.term);
+    this.#impasse = undefined;
+    if (formatVersion > this.#format.version) return undefined;
+    const versions = this.#format.version < 2 ? "" : textOfVersions(this.#higherIn(voters));
+    if (versions !== "") {
+      logger?.info(`a majority has new versions of machines, which come into force: ${versions}`);
+      return { type: "raise-versions", versions };
+    }
+    if (this.#names.every((name) => this.has(name))) return undefined;
+    const own = this.#rankOf(this.label ?? "");
+    const isBetter = (label: string): boolean => this.#rankOf(label) < own;
+    if (!voters.labels.some(isBetter)) return void this.#onImpasse(cluster, voters, former);
+    const successor = voters.handOver(isBetter);
+    if (successor !== undefined)
+      logger?.info(`hands over to ${successor}, because this member ${this.describe()}`);
+    return undefined;
+  }
+
+  get #names(): readonly string[] {
+    return [...new Set([...this.#own.keys(), ...this.#inForce.all.keys()])];
+  }
+
+  /** Returns the higher versions that a quorum has. They come into force together, so that the new members have all of them. */
+  #higherIn({ labels, isQuorum }: Voters): Versions {
+    const announced = labels.flatMap((label) => [...versionsIn(label)]);
+    return new Map(
+      announced.filter(
+        ([name, version]) =>
+          version > this.#inForce.of(name) &&
+          isQuorum((label) => versionsIn(label).get(name) === version),
+      ),
+    );
+  }
+
+  /**
+   * Returns a text that sorts first for the best leader. If no member has all versions in force, the latest one counts most. The order depends
+   * on the log alone, so the leadership never moves in a circle.
+   */
+  #rankOf(label: string): string {
+    const versions = versionsIn(label);
+    const lacks = [...this.#inForce.all].map(([name, version]) => versions.get(name) !== version);
+    const early = [...versions.keys()].filter((name) => this.#inForce.of(name) === 0);
+    return lacks.toReversed().map(Number).join("") + "+".repeat(early.length);
+  }
+
+  #onImpasse(
+    { term, time, logger, formatVersion }: LedCluster,
+    voters: Voters,
+    former: Impasse | undefined,
+  ): void {
+    const inForce = this.#inForce.all;
+    const impasse = former ?? { term, inForce, since: time, isFinal: false };
+    this.#impasse = impasse;
+    const mayChange = !voters.areAllHere || formatVersion === undefined;
+    if (impasse.isFinal || (mayChange && time < impasse.since + PATIENCE_MS)) return;
+    impasse.isFinal = true;
+    // A machine that the application has removed needs no warning.
+    for (const { name } of this.#machines)
+      if (!this.has(name))
+        logger?.warn(`this leader ${this.#difference(name)}: ${this.#adviceOn(name)}`);
+  }
+
+  #impasseIn(term: number): Impasse | undefined {
+    const impasse = this.#impasse;
+    return impasse?.term === term && impasse.inForce === this.#inForce.all ? impasse : undefined;
+  }
+
+  #difference(machine: string): string {
+    const [own, inForce] = [this.#own.get(machine), this.#inForce.all.get(machine)];
+    const other = inForce === undefined ? "no version" : `version ${inForce}`;
+    return `has ${own === undefined ? "no version" : `version ${own}`} of ${machine}, but ${other} is in force`;
+  }
+
+  #adviceOn(machine: string): string {
+    const inForce = this.#inForce.of(machine);
+    if (this.#format.version < 2)
+      return "versions of machines need format version 2, so update quorate on all members and start them";
+    if ((this.#own.get(machine) ?? 0) > inForce)
+      return "deploy the same versions on a majority of the voters";
+    return `start a majority of the voters with version ${inForce}. To go back, deploy the old code as version ${inForce + 1}`;
+  }
+}

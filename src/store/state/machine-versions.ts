@@ -1,0 +1,44 @@
+/** The versions of machines that are in force. They only rise. `member/machines/deployment.ts` decides when. */
+
+import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { KvCommand } from "../protocol/commands.ts";
+import { textOfVersions, versionsIn } from "../protocol/machine-versions.ts";
+import type { Versions } from "../protocol/machine-versions.ts";
+import { plainCodec } from "./record-codecs.ts";
+
+/** Key of the only record. */
+const KEY = "all";
+
+export class VersionsInForce {
+  /** In the order in which they came into force. Each change replaces the map. */
+  all: Versions = new Map();
+  readonly #table: Table<string>;
+
+  constructor(tables: Tables) {
+    this.#table = tables.table("machine-versions", plainCodec<string>());
+  }
+
+  /** Reads the versions from the tables, after they were opened or restored. */
+  load(): void {
+    this.all = versionsIn(this.#table.get(KEY) ?? "");
+  }
+
+  /** Returns 0 if no version of the machine is in force. */
+  of(machine: string): number {
+    return this.all.get(machine) ?? 0;
+  }
+
+  /** Ignores the versions that are not higher, because a leader may have missed an entry of the former one. */
+  raise(text: string): void {
+    const higher = [...versionsIn(text)].filter(([name, version]) => version > this.of(name));
+    const others = [...this.all].filter(([name]) => !higher.some(([each]) => each === name));
+    this.all = new Map([...others, ...higher]);
+    this.#table.set(KEY, textOfVersions(this.all));
+  }
+
+  /** Returns whether the code that has computed these effects is in force. */
+  allow({ by }: KvCommand<"effects">): boolean {
+    if (by === undefined) return this.all.size === 0;
+    return by.version === this.of(by.machine);
+  }
+}
