@@ -170,25 +170,25 @@ test("an invariant that returns a promise is a violation, because its error woul
   expect(error.message).toContain("it must be synchronous");
 });
 
-test("with deploy, simulate finds a deployment that loses writes, and passes it with a version", async () => {
-  const optionsFor = (version?: number): SimulateStoreOptions => {
-    let highest = 0;
-    return {
-      ...SHORT,
-      durationMs: 2000,
-      profile: "calm",
-      machines: [oldBilling()],
-      deploy: [newBilling(version)],
-      workload: ({ db }) => db.use(oldBilling()).add(1),
-      invariant({ keys }) {
-        const stored = keys.get("billing/totals/all") as number | { cents: number } | undefined;
-        const total = typeof stored === "object" ? stored.cents : (stored ?? 0);
-        assert.ok(total === 0 || total >= highest, "the total has fallen");
-        highest = total;
-      },
-    };
+function deploymentOf(version?: number): SimulateStoreOptions {
+  let highest = 0;
+  return {
+    ...SHORT,
+    durationMs: 2000,
+    profile: "calm",
+    machines: [oldBilling()],
+    deploy: [newBilling(version)],
+    workload: ({ db }) => db.use(oldBilling()).add(1),
+    invariant({ keys }) {
+      const stored = keys.get("billing/totals/all") as number | { cents: number } | undefined;
+      const total = typeof stored === "object" ? stored.cents : (stored ?? 0);
+      assert.ok(total === 0 || total >= highest, "the total has fallen");
+      highest = total;
+    },
   };
+}
 
-  expect((await violationOf(optionsFor())).message).toContain("the total has fallen");
-  await simulate(optionsFor(1));
+test("with deploy, simulate finds a deployment that loses writes, and passes it with a version", async () => {
+  expect((await violationOf(deploymentOf())).message).toContain("the total has fallen");
+  await simulate(deploymentOf(1));
 });

@@ -140,7 +140,7 @@ test("store rule 174: an asynchronous schema, an output of undefined and a value
   await using db = await testCluster();
   const [late, none] = [
     z.string().refine(async () => true),
-    z.any().transform((): any => undefined),
+    z.any().transform(() => undefined as never),
   ];
 
   await expect(db.table("t", late).put("k", "a")).rejects.toThrow("schema is asynchronous");

@@ -312,7 +312,10 @@ export class KvClient implements AsyncDisposable {
       typeof second === "string"
         ? [nameIn(owner, second), (owner as Machine).tables[second]?.parse]
         : [owner as string, parserOf(second)];
-    return new KvTable(this, this.#calls, this.#store, this.#leases.settings.logger, { name, parse });
+    return new KvTable(this, this.#calls, this.#store, this.#leases.settings.logger, {
+      name,
+      parse,
+    });
   }
 
   /**

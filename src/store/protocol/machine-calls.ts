@@ -4,7 +4,15 @@
  */
 
 import { createHash } from "node:crypto";
-import { anyText, appended, arrayOf, fields, natural, ruleOf, variants } from "../../raft/codec/rules.ts";
+import {
+  anyText,
+  appended,
+  arrayOf,
+  fields,
+  natural,
+  ruleOf,
+  variants,
+} from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";

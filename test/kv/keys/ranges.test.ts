@@ -19,6 +19,7 @@ const shop = defineMachine("shop", {
 });
 
 const BASE = "shop/items/";
+const inStore = (key: string | undefined) => (key === undefined ? key : BASE + key);
 
 /** Characters at which the end of a prefix is hard to compute. */
 const text = fc.string({
@@ -40,7 +41,6 @@ test("store rule 164: the pages of a client, a table and a query have exactly th
   await using db = await testCluster({ machines: [shop] });
   const all = [...new Set(fc.sample(text, { numRuns: 150, seed: 1 }))].filter(Boolean).toSorted();
   await fill(db, ["shop/items", "shop/items0", ...all.map((key) => BASE + key)]);
-  const inStore = (key: string | undefined) => (key === undefined ? key : BASE + key);
   const ways: ((range: RangeOptions) => Promise<RangePage<{ readonly key: string }>>)[] = [
     (range) => db.table(shop, "items").range(range),
     (range) => db.use(shop).page(JSON.stringify(range)),

@@ -13,9 +13,10 @@ export function oldBilling(version?: number) {
   );
 }
 
+const centsIn = (total: Total): number => (typeof total === "number" ? total : total.cents);
+
 export function newBilling(version?: number) {
-  const read = (total: Total): number => (typeof total === "number" ? total : total.cents);
-  return billing(version, "new", read, (cents) => ({ cents }));
+  return billing(version, "new", centsIn, (cents) => ({ cents }));
 }
 
 function billing(

@@ -111,7 +111,7 @@ export class Deployment {
     if (this.#names.every((name) => this.has(name))) return undefined;
     const own = this.#rankOf(this.label ?? "");
     const isBetter = (label: string): boolean => this.#rankOf(label) < own;
-    if (!voters.labels.some(isBetter)) return void this.#onImpasse(cluster, voters, former);
+    if (!voters.labels.some(isBetter)) this.#onImpasse(cluster, voters, former);
     const successor = voters.handOver(isBetter);
     if (successor !== undefined)
       logger?.info(`hands over to ${successor}, because this member ${this.describe()}`);
