@@ -175,6 +175,13 @@ export class StoreModel {
     );
   }
 
+  #raiseVersions(versions: string, moment: Moment): KvResult {
+    for (const [machine, version] of versionsIn(versions))
+      if (version > this.versionAt(machine, moment.index))
+        this.raised = [...this.raised, { machine, version, index: moment.index }];
+    return OK;
+  }
+
   #execute(command: KvCommand, moment: Moment): KvResult {
     switch (command.type) {
       case "format":
@@ -202,10 +209,7 @@ export class StoreModel {
       case "effects":
         return this.#effects(command, moment);
       case "raise-versions":
-        for (const [machine, version] of versionsIn(command.versions))
-          if (version > this.versionAt(machine, moment.index))
-            this.raised = [...this.raised, { machine, version, index: moment.index }];
-        return OK;
+        return this.#raiseVersions(command.versions, moment);
       case "grant-lease":
         this.locks.grant(command, moment, this.#sender);
         return OK;

@@ -188,7 +188,7 @@ function deploymentOf(version?: number): SimulateStoreOptions {
   };
 }
 
-test("with deploy, simulate finds a deployment that loses writes, and passes it with a version", async () => {
+test("simulate with deploy finds a deployment that loses writes, and passes it with a version", async () => {
   expect((await violationOf(deploymentOf())).message).toContain("the total has fallen");
   await simulate(deploymentOf(1));
 });

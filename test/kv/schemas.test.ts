@@ -133,6 +133,7 @@ test("store rule 176: a job that does not fit the schema of an old worker fails 
   stop.abort();
   await db.advance(100);
   void db.queue(after).work(({ data }) => data);
+  await db.advance(5000);
   expect([await db.queue(after).result(id), runs]).toEqual(["seven", 0]);
 });
 

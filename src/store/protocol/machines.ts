@@ -258,7 +258,7 @@ export function keyIn(prefix: string, key: unknown): string {
 
 /** Returns the value that a table stores for the data of a write. Throws `RAFT_INVALID_COMMAND`. */
 export function outputFor(
-  { parse }: Pick<TableDefinition, "parse">,
+  { parse }: { readonly parse?: Parse | undefined },
   key: string,
   data: unknown,
 ): unknown {
