@@ -33,10 +33,10 @@ async function migrate() {
 }
 
 const db = await testCluster({ machines: [defineMachine("bank", { version: 1 })] });
-const balances = db.table(bank, "balances");
-await Promise.all(Array.from({ length: 250 }, (_, n) => balances.put(`account-${n}`, n)));
+const stored = db.table(bank, "balances");
+await Promise.all(Array.from({ length: 250 }, (_, n) => stored.put(`account-${n}`, n)));
 const countOld = async () =>
-  (await balances.range({ limit: 1000 })).entries.filter(({ value }) => typeof value === "number")
+  (await stored.range({ limit: 1000 })).entries.filter(({ value }) => typeof value === "number")
     .length;
 
 const migrating = migrate();
