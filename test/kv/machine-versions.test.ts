@@ -284,6 +284,41 @@ describe("store rule 157: calls fail if no voter has the version in force", () =
     expect((await done(db.use(old).total())).code).toBe("old");
   });
 
+  test("a job that ends with a command waits for the next deployment, and keeps its attempts", async () => {
+    const { cluster, clock, db, done, deploy } = await start([V2]);
+    await done(db.waitForVersion(V2));
+    for (const id of cluster.ids) await deploy(id, [V1]);
+    const queue = db.queue<number>("payments");
+    const stopping = new AbortController();
+    let runs = 0;
+    const work = (signal?: AbortSignal) =>
+      queue.work((job, tx) => ((runs += 1), tx.use(V1).add(job.data)), { signal, graceMs: 0 });
+    void work(stopping.signal);
+
+    const { id } = await done(queue.enqueue(100, { maxAttempts: 1 }));
+    await clock.advance(12_000);
+    expect([runs, (await done(queue.get(id)))?.state]).toEqual([1, "running"]);
+    stopping.abort();
+    void work();
+    await clock.advance(3000);
+    for (const each of ["n1", "n2"]) await deploy(each, [oldBilling(3)]);
+    await done(queue.result(id));
+
+    expect([runs, (await done(db.use(V1).total())).total]).toEqual([2, 100]);
+  });
+
+  test("a job fails if its machine was removed", async () => {
+    const { cluster, db, done, failure, deploy } = await start([V2]);
+    await done(db.waitForVersion(V2));
+    for (const id of cluster.ids) await deploy(id, []);
+    const queue = db.queue<number>("payments");
+    void queue.work((job, tx) => tx.use(V2).add(job.data));
+
+    const { id } = await done(queue.enqueue(100, { maxAttempts: 1 }));
+
+    expect(await failure(queue.result(id))).toMatchObject({ code: "RAFT_JOB_FAILED" });
+  });
+
   test("calls wait for ten seconds while a voter is silent", async () => {
     const { cluster, clock, db, done, failure, deploy } = await start([V2]);
     for (const id of ["n1", "n2"]) await deploy(id, [V1]);

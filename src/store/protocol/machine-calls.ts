@@ -79,10 +79,13 @@ export const machineCommands = {
     result: resultOf<CallResult>(),
     whenDiskIsFull: "accept",
   }),
-  /** Like `call`, but a job ends together with the command. The operations of the end follow those of the command. */
+  /**
+   * Like `call`, but a job ends together with the command. The operations of the end follow those of the command. The status `"ended"` says that
+   * no voter has the version in force, and that the worker still has the job.
+   */
   "finish-call": command({
     fields: { ...leaseRequest, end: doneRule, ...target, id: name },
-    result: resultOf<EndResult | typeof AGAIN>(),
+    result: resultOf<EndResult | Extract<CallResult, { status: "ended" | "again" }>>(),
     whenDiskIsFull: "accept",
     since: 2,
   }),

@@ -352,13 +352,20 @@ class Registration {
     });
   }
 
-  /** Like `#finish`, together with the command of a machine. */
+  /** Like `#finish`, together with the command of a machine. Until a member can run that, the attempt keeps its job. */
   async #finishWith(end: JobEnd & { readonly type: "done" }, call: Call): Promise<EndResult> {
     const id = this.#worker.settings.ids.next();
     this.#reports.flush();
-    const answer = await this.#deliver({ ...call, type: "finish-call", ...this.#id, end, id });
-    if (answer instanceof Error) return await this.#refuse(end, answer);
-    return answer === undefined || answer.status === "again" ? LOST : answer;
+    do {
+      const answer = await this.#deliver({ ...call, type: "finish-call", ...this.#id, end, id });
+      if (answer instanceof Error) return await this.#refuse(end, answer);
+      if (answer === undefined || answer.status === "again") return LOST;
+      if (answer.status !== "ended") return answer;
+      // One command that stays unanswered would fill the window of the session, and stop all writes of the client.
+      await pause(this.#clock, RETRY_MS, this.#lost.signal);
+    } while (!this.#isStopping && !this.#aborted.has(end.claim));
+    await this.#finish({ claim: end.claim, type: "returned" });
+    return LOST;
   }
 
   /** Resolves with the error if the command would be refused again and again, and with `undefined` if the lease has ended. */

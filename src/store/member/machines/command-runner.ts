@@ -199,6 +199,8 @@ export class CommandRunner implements Rewriter {
       const machine = machines.get(command.machine);
       // This error passes the log, because an earlier copy of the call may have a result.
       const refusal = deployment.refusalOf(command.machine, host);
+      // Otherwise a wrong deployment would turn all jobs into dead letters.
+      run.keepsJob = refusal?.code === "RAFT_INVALID_COMMAND" && machine !== undefined;
       if (refusal !== undefined) run.fail(refusal);
       else if (isKnown(machine, "commands", command)) run.execute(machine);
       else run.fail(unknownError(command, machine !== undefined, leader));

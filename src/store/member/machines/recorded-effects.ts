@@ -42,6 +42,8 @@ export class Run {
   readonly writes = new Map<string, StoredValue | undefined>();
   /** See `bugIn`. */
   bug: string | undefined;
+  /** Whether the job of the call stays with its worker, which then sends the call again. */
+  keepsJob = false;
   readonly #call: KvCommand<"call" | "finish-call">;
   readonly #label: string;
   readonly #state: RunState;
@@ -70,7 +72,7 @@ export class Run {
     const outcome = this.#outcome ?? thrown("the command has not ended");
     const operations = [...this.#operations.values()];
     const effects = { type: "effects", reads: this.#reads, operations, outcome } as const;
-    if (this.#call.type === "call") return effects;
+    if (this.#call.type === "call" || this.keepsJob) return effects;
     const { lease, request, end } = this.#call;
     const withEnd = (last: NonNullable<KvCommand<"effects">["job"]>["end"]) =>
       ({ ...effects, outcome: { type: "returned" }, job: { lease, request, end: last } }) as const;
