@@ -2,6 +2,7 @@
 
 import type { RaftError } from "../../src/raft/errors.ts";
 import { pause } from "../../src/raft/util/scope.ts";
+import { STEADY_LEDGER } from "../schedule/deployment.ts";
 import type { Rng } from "../util/random.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./ledger.ts";
 import type { Change, Plan, Run } from "./ledger.ts";
@@ -22,6 +23,7 @@ const STEADY_WRITES = 3;
 /** Makes a few rounds of simultaneous calls. Those of one round read each other's writes in flight, and conflict with plain writes. */
 export async function* ledger(process: Process): AsyncGenerator<Step, Step> {
   const { clock, rng, number, ending } = process;
+  if (process.variant === STEADY_LEDGER) return await callSteadily(process);
   let calls = 0;
   for (let rounds = rng.between(3, 6); rounds > 0 && !ending.aborted; rounds -= 1) {
     const round = Array.from({ length: rng.between(2, 6) }, async () => {
@@ -58,6 +60,17 @@ export async function contend(process: Process): Promise<Step> {
   const failed = steps.find((step) => step.ledger?.seen === undefined);
   if (failed === undefined) return says("has got all answers");
   return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
+}
+
+/** Makes one command after the other until the deadline, so that some are in flight when a version comes into force. */
+async function callSteadily(process: Process): Promise<Step> {
+  const { clock, number, ending, timeoutMs } = process;
+  const deadline = clock.now() + timeoutMs;
+  for (let calls = 1; clock.now() < deadline && !ending.aborted; calls += 1) {
+    await command(process, `${number + 1}.${calls}`, 2000);
+    await pause(clock, 5, ending);
+  }
+  return says("ends");
 }
 
 function command(process: Process, id: string, timeoutMs: number): Promise<Step> {

@@ -15,6 +15,7 @@ import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import { newOperation } from "../engine/trace.ts";
 import { SimClientLink } from "../network/client-link.ts";
+import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { addressOf } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
@@ -113,9 +114,10 @@ export class Services {
     const { nowUs } = this.#world.scheduler;
     if (rng.chance(3000)) service.restsUntilUs = nowUs + 1000 * rng.between(500, 2000);
     if (rng.chance(10_000)) service.actor.gateUs = nowUs + 1000 * rng.between(10, 400);
+    const isDeploying = isDeployed(this.#world.schedule, nowUs);
     if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
+    else if (rng.chance(isDeploying ? 600_000 : 150_000)) this.#look(service, rng);
     else if (rng.chance(200_000)) this.#useQuietKey(service, rng);
-    else if (rng.chance(150_000)) this.#look(service, rng);
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 

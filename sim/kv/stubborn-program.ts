@@ -1,6 +1,6 @@
 /**
  * A worker whose handlers behave badly, but within the rules: some block the event loop for less than a third of the lease, and others ignore
- * their signal for less than `graceMs`. Meanwhile their jobs time out, and are cancelled or deleted.
+ * their signal for less than `graceMs`. Meanwhile their jobs time out, and are cancelled or deleted, also just before they end with a command.
  */
 
 import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
@@ -8,6 +8,7 @@ import type { KvQueue } from "../../src/store/client/jobs/queue.ts";
 import { pause } from "../../src/raft/util/scope.ts";
 import { broken, LEASE_TTL_MS, says, withoutFrames } from "./process.ts";
 import type { Process, Step } from "./process.ts";
+import { tally } from "./tally.ts";
 
 /** All times are in milliseconds. */
 const BLOCK_MS = 0.3 * LEASE_TTL_MS;
@@ -48,11 +49,14 @@ function handlerOf(process: Process, queue: KvQueue<Data>): JobHandler<Data> {
   const { store, clock, rng, note, liveLeases } = process;
   const block = blockerOf(process);
   const readsFirst = rng.chance(500_000);
-  return async (job) => {
+  return async (job, tx) => {
     const { id, data } = job;
     if (data.key === undefined) {
       if (readsFirst) await store.get("nothing", CALL);
       if (!job.signal.aborted) block();
+      tx.use(tally).mark(id, false);
+      // The worker cannot learn of this before it sends the command.
+      if (rng.chance(500_000)) queue.cancel(id, CALL).catch(() => undefined);
       return;
     }
     const handler = { key: data.key, leases: liveLeases() };

@@ -9,7 +9,7 @@ import { MAX_CHUNK_BYTES } from "../../src/raft/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
-import { withDeployment } from "./deployment.ts";
+import { withDeployment, withSteadyCalls } from "./deployment.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
 import { PROGRAM_TYPES } from "./schedule.ts";
 import type {
@@ -49,7 +49,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
 function withVersions(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate versions");
   const isChosen = schedule.oldFormatUntilMs === undefined && rng.chance(200_000);
-  return isChosen ? withDeployment(schedule) : schedule;
+  return isChosen ? withSteadyCalls(withDeployment(schedule)) : schedule;
 }
 
 /** Lets services read through their members, most often if they can use leases. */
