@@ -71,12 +71,19 @@ export function defineQueue<
   Result extends PlainResult<Result> = unknown,
 >(
   name: string,
-  schema: Schema & StandardSchema<Plain<InputOf<Schema>>, unknown>,
+  schema: WithPlainInput<Schema>,
 ): QueueDefinition<InputOf<Schema>, Result, OutputOf<Schema>>;
 export function defineQueue(name: string, schema?: StandardSchema): Named {
   throwIfInvalid(queueRule("the name of a queue", name));
   return Object.freeze({ name, parse: parserOf(schema) });
 }
+
+/** This is no intersection, because TypeScript 5 finds that too deep for each schema of ArkType. */
+type WithPlainInput<Schema extends StandardSchema> = [InputOf<Schema>] extends [
+  Plain<InputOf<Schema>>,
+]
+  ? Schema
+  : StandardSchema<Plain<InputOf<Schema>>, unknown>;
 
 /** Returns the text of the data of a job. Throws like `jsonFrom`, and if the data does not fit the schema of the queue. */
 export function dataFor(queue: Named, data: unknown): string {
