@@ -48,6 +48,7 @@ import type {
   ResultOf,
   Sender,
 } from "../protocol/commands.ts";
+import { withoutNeeds } from "../protocol/dates.ts";
 import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
@@ -475,7 +476,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   }
 
   #handle(command: KvCommand, entry: AppliedCommand): KvResult | Promise<KvResult> {
-    const result = handle(this.#handlers, command.type, command, entry);
+    const result = handle(this.#handlers, command.type, withoutNeeds(command), entry);
     if (isPromise(result)) return this.#assignAfter(result, entry);
     const assigning = this.#jobs.assign(entry);
     return assigning === undefined ? result : assigning.then(() => result);

@@ -14,6 +14,13 @@ export const WITH_DATES = { needs: 2 } as const;
 /** The fields of commands and values that have the text of plain data. */
 const TEXTS: ReadonlySet<string> = new Set(["json", "data", "result", "progress", "report"]);
 
+/** Removes the field `needs`, because some commands store all their fields. */
+export function withoutNeeds<Command extends object>(command: Command): Command {
+  if (!("needs" in command)) return command;
+  const { needs: _, ...rest } = command;
+  return rest as Command;
+}
+
 /** Returns whether a command, a query or a part of them has a date. */
 export function hasDate(item: unknown): boolean {
   // An error that a machine has thrown must not be replaced by another one.

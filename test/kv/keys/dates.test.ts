@@ -120,3 +120,11 @@ test("store rule 171: after the first date of a client, its puts with dates shar
 
   expect(one.index).toBe(two.index);
 });
+
+test("store rule 171: the mark of a command with a date does not become a part of the state", async () => {
+  await using db = await testCluster();
+
+  await db.schedule("dated", { cron: "1 0 * * *", queue: "q", data: at });
+
+  expect(JSON.stringify(await db.listSchedules())).not.toContain("needs");
+});
