@@ -209,8 +209,8 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Deletes all keys with a prefix, which must not be empty, and returns their number. It works in parts of up to 1,000 keys or 256 KiB, each
-   * with the time limit of `options`. Keys that are created meanwhile can remain. If the call rejects, some keys may be deleted already,
-   * whatever the `outcome` says: call it again.
+   * with the time limit of `options`. Keys that are created meanwhile can remain. If it fails after the first part, the `outcome` is
+   * `"unknown"`: call it again.
    */
   deletePrefix(prefix: string, options?: CallOptions): Promise<number> {
     return deletePrefix(this.#store, "", prefix, options);

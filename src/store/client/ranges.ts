@@ -3,7 +3,7 @@
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { rejection } from "../../raft/errors.ts";
+import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import { checkOptions, format } from "../../raft/util/check-options.ts";
 import { MAX_RANGE_LIMIT } from "../protocol/keys.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
@@ -46,11 +46,17 @@ export async function deletePrefix(
   options: CallOptions = {},
 ): Promise<number> {
   let [total, after] = [0, undefined as string | undefined];
-  do {
-    const { count, next } = await deletePart(store, base, prefix, after, options);
-    [total, after] = [total + count, next];
-  } while (after !== undefined);
-  return total;
+  try {
+    do {
+      const { count, next } = await deletePart(store, base, prefix, after, options);
+      [total, after] = [total + count, next];
+    } while (after !== undefined);
+    return total;
+  } catch (cause) {
+    if (total === 0 || !isRaftError(cause)) throw cause;
+    const text = `${total} keys were deleted, but then: ${cause.message}`;
+    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
+  }
 }
 
 /** Deletes one page of the keys with a prefix, in one transaction. */

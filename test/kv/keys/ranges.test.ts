@@ -99,6 +99,21 @@ test("store rule 165: deletePrefix deletes all keys with the prefix in parts, an
   expect(await keysOf(db.scan())).toEqual(["user/7", "user/70/a"]);
 });
 
+test("store rule 165: if deletePrefix fails after its first part, the error says so, and its outcome is unknown", async () => {
+  await using db = await testCluster();
+  const keys = Array.from({ length: 4000 }, (_, n) => `user/${n}`);
+  await fill(db, keys);
+  const [other, events] = [db.connect(), db.watch({ prefix: "user/", state: false })];
+  await events.next();
+
+  const deleting = other.deletePrefix("user/").catch((error: unknown) => error);
+  for (let deleted = 0; deleted < 2000;) deleted += (await events.next()).value.changes.length;
+  await other.close();
+
+  const message: unknown = expect.stringMatching(/^[12]000 keys were deleted, but then: /);
+  expect(await deleting).toMatchObject({ code: "RAFT_STOPPED", outcome: "unknown", message });
+});
+
 test("store rule 166: a watch without the state delivers an empty state, and then the changes", async () => {
   await using db = await testCluster();
   const { index } = await db.put("t/old", 1);
