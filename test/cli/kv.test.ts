@@ -143,9 +143,21 @@ test("kv range prints the keys between its bounds in order", async () => {
     more: true,
   });
   expect((await kv("range", "--prefix", "r/", "--after", "r/a", "--limit", "1")).stdout).toBe(
-    'r/b\tat r/b\n(more keys follow: continue with --after "r/b")\n',
+    "r/b\tat r/b\n(more keys follow: continue with --after r/b)\n",
   );
   expect(await json("delete", "r/", "--prefix")).toEqual({ prefix: "r/", count: 3 });
+});
+
+test("kv range continues after any key, and a shell runs no part of its hint", async () => {
+  await using client = KvClient.connect(endpoints);
+  for (const key of ["odd/$(id)'\0a", "odd/$(id)'\0b"]) await client.put(key, 1);
+  const after = String.raw`"odd/$(id)\u0027\u0000a"`;
+
+  const first = await kv("range", "--prefix", "odd/", "--limit", "1");
+  const second = await json("range", "--prefix", "odd/", "--after", after);
+
+  expect(first.stdout).toContain(`continue with --after '${after}')`);
+  expect(second).toMatchObject({ entries: [{ key: "odd/$(id)'\0b" }] });
 });
 
 test("kv watch prints the keys and then every change, until Ctrl-C", async () => {

@@ -95,7 +95,7 @@ function addRangeAndWatch(parent: ReturnType<typeof asClient>, run: Run): void {
       }),
     )
     .option("--prefix <TEXT>", "print only the keys that begin with TEXT")
-    .option("--after <KEY>", "print the page that follows this key")
+    .option("--after <KEY>", "print the page that follows this key, which can be a JSON string")
     .option("--reverse", "print the keys in descending order")
     .option("--local", LOCAL)
     .action((start, end, { local, ...rest }) =>
@@ -157,10 +157,11 @@ async function range(
   keys: Parameters<KvClient["range"]>[0],
   isLocal = false,
 ): Promise<Answer> {
-  const { index, entries, next, more } = await client.range(keys, consistencyOf(isLocal));
+  const page = { ...keys, after: keyIn(keys?.after) };
+  const { index, entries, next, more } = await client.range(page, consistencyOf(isLocal));
   const lines = entries.map(({ key, value }) => tabbed(key, textOf(value)));
-  if (more)
-    lines.push(`(more keys follow: continue with --after ${visible(JSON.stringify(next))})`);
+  if (next !== undefined)
+    lines.push(`(more keys follow: continue with --after ${argumentFor(next)})`);
   const found = entries.map((entry) => ({
     key: entry.key,
     ...versionedJson(entry),
@@ -168,6 +169,21 @@ async function range(
   }));
   const text = lines.length === 0 ? undefined : lines.join("\n");
   return { text, json: { entries: found, next: next ?? null, more, index } };
+}
+
+/** Returns a key in a form that is safe to paste into a shell. Only JSON can pass the character 0 in an argument. */
+function argumentFor(key: string): string {
+  if (/^\w[\w./:@-]*$/.test(key)) return key;
+  return `'${visible(JSON.stringify(key)).replaceAll("'", String.raw`\u0027`)}'`;
+}
+
+/** Reverses `argumentFor`, after the shell. */
+function keyIn(argument: string | undefined): string | undefined {
+  try {
+    return argument?.startsWith('"') === true ? (JSON.parse(argument) as string) : argument;
+  } catch {
+    return argument;
+  }
 }
 
 /** Prints events until Ctrl-C. */
