@@ -8,7 +8,13 @@ import { expect, test } from "vitest";
 const OUTPUTS = {
   indexes: ["ann@example.com is taken", "ann@example.com now belongs to 3", "in Oslo: 2,3"],
   "sorted-keys": ["ann -5", "ann 9", "ann 10", "ann-marie 1", "anna 1", "rows of ann: 3"],
-  pages: ["orders 45 to 26", "orders 25 to 6", "orders 5 to 1", "with a forged cursor: 47"],
+  pages: [
+    "orders 45 to 26",
+    "orders 25 to 6",
+    "orders 5 to 1",
+    "with a forged cursor: 47",
+    "with an empty cursor: 47",
+  ],
   migration: [
     "old values with one new member: 250",
     "old values after the deployment: 0",

@@ -13,7 +13,7 @@ async function live(response, prefix, query) {
     .on("close", () => closed.abort());
   for await (const { type, changes } of db.watch({ prefix, state: false, signal: closed.signal })) {
     if (type === "changes" && changes.length === 0) continue;
-    const hasRoom = response.write(`data: ${JSON.stringify(await query())}\n\n`);
+    const hasRoom = response.write(`data: ${JSON.stringify((await query()) ?? null)}\n\n`);
     if (!hasRoom) await once(response, "drain", { signal: closed.signal });
   }
 }

@@ -6,7 +6,7 @@ import { testCluster } from "quorate/testing";
 async function ordersOf(user, cursor) {
   const { entries, next } = await db.table("orders").range({
     prefix: `${encodeURIComponent(user)}/`,
-    after: cursor && Buffer.from(cursor, "base64url").toString(),
+    after: cursor ? Buffer.from(cursor, "base64url").toString() : undefined,
     reverse: true,
     limit: 20,
   });
@@ -26,4 +26,5 @@ do {
   await add("ann", 47);
 } while (page.cursor !== undefined);
 console.log("with a forged cursor:", (await ordersOf("ann", btoa("zzz"))).orders[0]);
+console.log("with an empty cursor:", (await ordersOf("ann", "")).orders[0]);
 await db.close();
