@@ -62,14 +62,18 @@ export async function contend(process: Process): Promise<Step> {
   return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
 }
 
-/** Makes one command after the other until the deadline, so that some are in flight when a version comes into force. */
+/** Makes commands in three loops until the deadline, so that some are in flight when a version comes into force. */
 async function callSteadily(process: Process): Promise<Step> {
   const { clock, number, ending, timeoutMs } = process;
   const deadline = clock.now() + timeoutMs;
-  for (let calls = 1; clock.now() < deadline && !ending.aborted; calls += 1) {
-    await command(process, `${number + 1}.${calls}`, 2000);
-    await pause(clock, 5, ending);
-  }
+  let calls = 0;
+  const callers = [3, 5, 8].map(async (pauseMs) => {
+    while (clock.now() < deadline && !ending.aborted) {
+      await command(process, `${number + 1}.${(calls += 1)}`, 2000);
+      await pause(clock, pauseMs, ending);
+    }
+  });
+  await Promise.all(callers);
   return says("ends");
 }
 
