@@ -27,7 +27,7 @@ const MAX_KEYS = 12;
 const QUIET_KEYS = 4;
 
 /** Some boards are so small that keys share their marks. */
-const BOARD_WORDS = [8, 512, 512];
+const BOARD_WORDS = [9, 512, 512];
 
 const PORT_DELAY_US = 20;
 const FIRST_CLIENT = 1000;

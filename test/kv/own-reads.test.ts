@@ -82,7 +82,8 @@ async function setUp(
     on: (_, listener) => (listeners[end] = listener),
   });
   const memory = new ArrayBuffer(BOARD_BYTES);
-  onTestFinished(reads.attach(new Board(memory, 1), portOf(0)));
+  const board = new Board(memory, 1);
+  onTestFinished(reads.attach(board, portOf(0)));
   serveOwnClient(cluster.node(id), clock, new Board(memory, 1), portOf(1));
   await clock.settle(writer.put("k", "old"));
   await clock.advance(100);
@@ -100,7 +101,7 @@ async function setUp(
       await clock.advance(50);
     }
   };
-  return { world, cluster, clock, leader, id, db, writer, sent, observe, warmUp };
+  return { world, cluster, clock, leader, id, db, writer, sent, board, observe, warmUp };
 }
 
 describe("store rule 150: a read with the default consistency goes to the own member", () => {
@@ -216,6 +217,38 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
     await warmUp(both);
 
     expect(await clock.settle(both())).toEqual([undefined, undefined]);
+  });
+
+  test("a key with a lifetime is read from memory with its rest, until it changes or nears its end", async () => {
+    const { db, writer, clock, warmUp, observe } = await setUp();
+    await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
+    await warmUp(() => db.get("k"));
+
+    const { result, asks } = await observe(() => db.get("k"));
+    const { expiresInMs = 0 } = await clock.settle(writer.get("k"));
+    expect([result.value, asks]).toEqual(["brief", false]);
+    expect(Math.abs((result.expiresInMs ?? 0) - expiresInMs)).toBeLessThan(5 * DELAY_MS);
+
+    await clock.settle(writer.expire("k", 1000));
+    const endsAt = clock.now() + 1000;
+    while (clock.now() < endsAt) {
+      expect((await clock.settle(db.get("k"))).expiresInMs ?? 0).toBeLessThanOrEqual(1000);
+      await clock.advance(DELAY_MS);
+    }
+    expect((await clock.settle(db.get("k"))).value).toBeUndefined();
+  });
+
+  test("a key with a lifetime is not read from memory after an entry with a later time", async () => {
+    const { db, writer, clock, warmUp, observe, board } = await setUp();
+    await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
+    await warmUp(() => db.get("k"));
+    await clock.settle(writer.put("other", 1));
+    expect((await observe(() => db.get("k"))).asks).toBe(false);
+    expect(board.time).toBeGreaterThan(0);
+
+    board.markTime(board.time + 60_000);
+
+    expect((await observe(() => db.get("k"))).asks).toBe(true);
   });
 
   test("a write in a time without reads is not missed afterwards", async () => {

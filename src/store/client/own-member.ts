@@ -18,20 +18,26 @@ const MAX_UNANSWERED = 1024;
 /** Time in milliseconds for which the member keeps a read lease after a read has wanted it. */
 const WANTED_MS = 1000;
 
+/** A kept value is used for this share of its key's remaining lifetime, because the clocks of the members can be faster. */
+const SHARE_OF_LIFETIME = 0.8;
+
 /** A value that the member has sent. */
 export interface Found {
   /** The log index at which it was read. */
   readonly index: LogIndex;
   readonly value: StoredValue | undefined;
   readonly modifiedIndex: LogIndex | undefined;
-  readonly expires: boolean;
+  /** See `OwnValue`. It is `Infinity` for a permanent key. */
+  readonly safeUntil: number;
+  /** The time of the request, by the clock of the client. */
+  readonly askedAt: number;
   readonly expiresInMs: number | undefined;
   readonly slot: number;
 }
 
 interface Asked {
   readonly key: string;
-  readonly deadline: number;
+  readonly at: number;
   readonly resolve: (found: Found | undefined) => void;
 }
 
@@ -83,8 +89,11 @@ export class OwnMember {
   }
 
   /** Returns whether the value was current when `hasLease` last returned true. */
-  isCurrent({ expires, slot, index }: Found): boolean {
-    return !expires && this.board.isUnchanged(slot, index);
+  isCurrent({ slot, index, safeUntil, askedAt, expiresInMs = 0 }: Found, now: number): boolean {
+    if (!this.board.isUnchanged(slot, index)) return false;
+    if (safeUntil === Infinity) return true;
+    // The first check keeps the order of the log. The second one keeps the lifetime while the leader is late.
+    return this.board.time < safeUntil && now < askedAt + SHARE_OF_LIFETIME * expiresInMs;
   }
 
   /** Returns the kept value of a key, which may be out of date. */
@@ -98,7 +107,7 @@ export class OwnMember {
 
   keep(key: string, found: Found): void {
     // Such a value is never used. Its entry only says that it is of no use to load it.
-    const value = found.expires ? undefined : found.value;
+    const value = found.safeUntil === 0 ? undefined : found.value;
     const length = ENTRY_LENGTH + key.length + (value === undefined ? 0 : lengthOf(value));
     this.#recentLength += length;
     if (2 * this.#recentLength > MAX_KEPT_LENGTH) {
@@ -107,7 +116,10 @@ export class OwnMember {
       this.#recentLength = length;
     }
     // A key that was cut out of a long text would keep all of that text in memory.
-    this.#recent.set(Buffer.from(key).toString(), found.expires ? { ...found, value } : found);
+    this.#recent.set(
+      Buffer.from(key).toString(),
+      value === found.value ? found : { ...found, value },
+    );
   }
 
   /** Reads a valid key. Resolves with `undefined` if the member gives no value in time, or if `signal` aborts. */
@@ -117,7 +129,8 @@ export class OwnMember {
     callDeadline: number,
     signal: AbortSignal | undefined,
   ): Promise<Found | undefined> | undefined {
-    const deadline = this.#clock.now() + this.#patienceMs;
+    const at = this.#clock.now();
+    const deadline = at + this.#patienceMs;
     const isAvailable = !this.#isLate && !this.#isClosed && this.#unanswered < MAX_UNANSWERED;
     // The call must have time left for another way.
     if (!isAvailable || deadline + this.#patienceMs > callDeadline) return undefined;
@@ -132,7 +145,7 @@ export class OwnMember {
         ignore?.();
         resolve(found);
       };
-      this.#asked.set(id, { key, deadline, resolve: end });
+      this.#asked.set(id, { key, at, resolve: end });
     });
   }
 
@@ -150,18 +163,21 @@ export class OwnMember {
     for (const [id, value] of answers) {
       const asked = this.#asked.get(id);
       this.#asked.delete(id);
-      asked?.resolve(value && this.#foundFrom(asked.key, value));
+      asked?.resolve(value && this.#foundFrom(asked, value));
     }
   }
 
-  #foundFrom(key: string, [index, value, modifiedIndex, expires, expiresInMs]: OwnValue): Found {
-    return { index, value, modifiedIndex, expires, expiresInMs, slot: this.board.slotOf(key) };
+  #foundFrom({ key, at }: Asked, own: OwnValue): Found {
+    const [index, value, modifiedIndex, safeUntil, expiresInMs] = own;
+    const slot = this.board.slotOf(key);
+    return { index, value, modifiedIndex, safeUntil, expiresInMs, askedAt: at, slot };
   }
 
   #onTimer(): void {
     const [oldest] = this.#asked.values();
     if (oldest === undefined) return;
-    if (this.#clock.now() < oldest.deadline) this.#timer.setFor(oldest.deadline);
+    const deadline = oldest.at + this.#patienceMs;
+    if (this.#clock.now() < deadline) this.#timer.setFor(deadline);
     else this.#giveUp();
   }
 

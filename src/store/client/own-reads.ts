@@ -90,8 +90,8 @@ export class OwnReads implements Shortcuts {
     if (isLease && member.hasLease(now)) {
       const { committed } = member.board;
       const kept = member.kept(key);
-      if (kept !== undefined && member.isCurrent(kept))
-        return this.#loop.pass(readFrom(kept, committed), now);
+      if (kept !== undefined && member.isCurrent(kept, now))
+        return this.#loop.pass(readFrom(kept, committed, now - kept.askedAt), now);
     }
     if (!isKey(key)) return this.#store.get(key, fromStored, options);
     return this.#ask(member, key, isLease, options, this.#deadlineOf(options, now));
@@ -148,7 +148,7 @@ export class OwnReads implements Shortcuts {
       if (isLease && found !== undefined) member.keep(key, found);
     }
     if (found !== undefined && this.#memberFor(options) === member)
-      return await this.#loop.admit(readFrom(found, 0));
+      return await this.#loop.admit(readFrom(found, 0, 0));
     return await this.#store.get(key, fromStored, this.#rest(options, deadline));
   }
 
@@ -161,7 +161,9 @@ export class OwnReads implements Shortcuts {
   ): Promise<Found | undefined> {
     const { board } = member;
     const [slot, kept] = [board.slotOf(key), member.kept(key)];
-    const stillExpires = kept?.expires === true && board.isUnchanged(slot, kept.index);
+    // A local read cannot tell how long such a key lasts.
+    const stillExpires =
+      kept !== undefined && kept.safeUntil < Infinity && board.isUnchanged(slot, kept.index);
     const isLikely =
       member.hasLease(this.#clock.now()) &&
       !stillExpires &&
@@ -169,7 +171,8 @@ export class OwnReads implements Shortcuts {
     const found = isLikely ? await member.ask(key, "local", deadline, signal) : undefined;
     if (found === undefined) return undefined;
     member.keep(key, found);
-    return member.hasLease(this.#clock.now()) && member.isCurrent(found) ? found : undefined;
+    const now = this.#clock.now();
+    return member.hasLease(now) && member.isCurrent(found, now) ? found : undefined;
   }
 
   /** Marks only rise, and each is checked after the lease. So all values were current at that one moment. */
@@ -183,7 +186,7 @@ export class OwnReads implements Shortcuts {
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
     if (!member.hasLease(now)) return undefined;
     const inForce = member.kept(VERSIONS_KEY);
-    if (inForce === undefined || !member.isCurrent(inForce)) return VERSIONS_KEY;
+    if (inForce === undefined || !member.isCurrent(inForce, now)) return VERSIONS_KEY;
     if (!this.#isIn(inForce.value as string, machine)) return undefined;
     let readsLeft = MAX_READS;
     // The query can catch the interruption.
@@ -195,7 +198,7 @@ export class OwnReads implements Shortcuts {
     const read = (key: string): StoredValue | undefined => {
       if (end !== undefined || (readsLeft -= 1) < 0) return interrupt();
       const kept = member.kept(key);
-      return kept !== undefined && member.isCurrent(kept) ? kept.value : interrupt(key);
+      return kept !== undefined && member.isCurrent(kept, now) ? kept.value : interrupt(key);
     };
     const context: Record<string, QueryTable<unknown>> = {};
     for (const name of Object.keys(machine.tables))
@@ -234,10 +237,10 @@ export class OwnReads implements Shortcuts {
   }
 }
 
-function readFrom(found: Found, unchangedUpTo: LogIndex): KvRead {
+function readFrom(found: Found, unchangedUpTo: LogIndex, ageMs: number): KvRead {
   const { index, value, modifiedIndex, expiresInMs } = found;
   const read = { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
-  return withLifetime(read, expiresInMs);
+  return withLifetime(read, expiresInMs && Math.ceil(expiresInMs - ageMs));
 }
 
 function dataOf(value: StoredValue | undefined): KvRead["value"] {

@@ -8,7 +8,7 @@ import type { RaftNode } from "../../raft/node/node.ts";
 import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
 import { MAX_OWN_LENGTH } from "../protocol/board.ts";
 import type { Board, OwnAnswers, OwnRequest, Port } from "../protocol/board.ts";
-import { decodeCommand, FORMAT_VERSION, keysWrittenBy } from "../protocol/commands.ts";
+import { decodeCommand, FORMAT_VERSION, keysWrittenBy, stampOf } from "../protocol/commands.ts";
 import type { OwnGet, OwnGetAnswer } from "../protocol/queries.ts";
 import { copyOf, lengthOf } from "../protocol/values.ts";
 
@@ -30,10 +30,10 @@ export function serveOwnClient(
   };
   const handler: CompletionHandler<unknown> = {
     completed(id, index, result) {
-      const { found, expires, expiresInMs } = result as OwnGetAnswer;
+      const { found, safeUntil, expiresInMs } = result as OwnGetAnswer;
       if (found !== undefined && lengthOf(found.value) > MAX_OWN_LENGTH) return answer(id);
       // The port would copy the whole buffer of which the bytes are a part.
-      answer(id, [index, found && copyOf(found.value), found?.index, expires, expiresInMs]);
+      answer(id, [index, found && copyOf(found.value), found?.index, safeUntil, expiresInMs]);
     },
     failed: (id) => answer(id),
   };
@@ -70,5 +70,8 @@ function mark(board: Board, entry: Entry): void {
   const command = decodeCommand(wrapped.payload, FORMAT_VERSION);
   // It can be valid all the same, because format version 1 is less strict.
   if (command === undefined) return board.markAll(entry.index);
+  // A stamp can move the end of each lifetime.
+  if (stampOf(wrapped.payload) !== undefined) return board.markAll(entry.index);
+  board.markTime(entry.time);
   for (const key of keysWrittenBy(command)) board.mark(key, entry.index);
 }

@@ -334,12 +334,17 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
           return {
             type: "get",
             found: { value: textOfVersions(this.versions.all), index: 0 },
-            expires: false,
+            safeUntil: Infinity,
           };
         const found = this.#keys.get(query.key);
         const expires = found !== undefined && this.#expiries.has(query.key);
         const rest = expires ? this.#lifetimeOf(query.key, agreedTime) : undefined;
-        if ("isOwn" in query) return { type: "get", found, expires, ...rest };
+        if ("isOwn" in query) {
+          const safeUntil = expires
+            ? this.#expiries.safeUntil(query.key, agreedTime?.())
+            : Infinity;
+          return { type: "get", found, safeUntil, ...rest };
+        }
         if (!("isPacked" in query)) return { type: "get", found, ...rest };
         if (found === undefined) return [];
         return rest ? [found.value, found.index, rest.expiresInMs] : [found.value, found.index];

@@ -4,6 +4,8 @@
  *
  * The member posts the end of its read lease on the board. It also marks each key that a new entry of its log may change, before it
  * acknowledges that entry. While the lease lasts, no other entry is committed. So a value is current if its key has no later mark.
+ *
+ * An entry can also end a key without naming it, if its time is after the key's lifetime. So the member posts the latest time of its entries, too.
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
@@ -22,12 +24,12 @@ export type OwnRequest = readonly [
   consistency: "linearizable" | "lease" | "local",
 ];
 
-/** The value of a key at a log index. `expires`: it has a lifetime or a lease, so an entry can end it without a mark. */
+/** The value of a key at a log index. `safeUntil` is the first cluster time at which an entry can end it without a mark. */
 export type OwnValue = readonly [
   index: LogIndex,
   value: StoredValue | undefined,
   modifiedIndex: LogIndex | undefined,
-  expires: boolean,
+  safeUntil: number,
   expiresInMs: number | undefined,
 ];
 
@@ -46,7 +48,8 @@ const WANTED_UNTIL = 1;
 const COMMITTED = 2;
 /** This counts as the mark of all keys. */
 const FLOOR = 3;
-const FIRST_MARK = 4;
+const TIME = 4;
+const FIRST_MARK = 5;
 
 /** The size of the memory for real members. Keys with the same hash share a mark, which only costs a read. */
 export const BOARD_BYTES: number = BigInt64Array.BYTES_PER_ELEMENT * (FIRST_MARK + 2 ** 17);
@@ -91,6 +94,11 @@ export class Board {
     return this.#load(slot) <= index && this.#load(FLOOR) <= index;
   }
 
+  /** The latest cluster time of the entries that have marks of their own. */
+  get time(): number {
+    return this.#load(TIME);
+  }
+
   // For the member.
 
   isWanted(now: number): boolean {
@@ -99,6 +107,10 @@ export class Board {
 
   mark(key: string, index: LogIndex): void {
     this.#raise(this.slotOf(key), index);
+  }
+
+  markTime(time: number): void {
+    this.#raise(TIME, time);
   }
 
   markAll(index: LogIndex): void {

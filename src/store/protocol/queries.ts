@@ -66,7 +66,8 @@ export interface OwnGet {
 }
 
 export type OwnGetAnswer = Extract<KvAnswer, { readonly type: "get" }> & {
-  readonly expires: boolean;
+  /** See `OwnValue`. */
+  readonly safeUntil: number;
 };
 
 /** Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while it waits. Throws `RAFT_INVALID_COMMAND`. */

@@ -224,6 +224,16 @@ export class Expiries {
     return { expiresInMs: Math.max(1, restMs) };
   }
 
+  /**
+   * Returns the first cluster time at which an entry without a stamp ends a key that expires. Returns 0 if it belongs to a lease, or if
+   * `lifetimeOf` is only an estimate, because the wall time is unknown.
+   */
+  safeUntil(key: string, wallTime: number | undefined): number {
+    const { deadline = 0, end = Infinity } = this.#expiries.get(key) ?? {};
+    if (wallTime === undefined) return 0;
+    return Math.min(deadline, end - (this.wallTime.origin ?? -Infinity));
+  }
+
   /** Returns whether the lifetime of a key is over at this time of the wall clock. */
   isOverdue(key: string, wallTime: number): boolean {
     return wallTime >= (this.#expiries.get(key)?.end ?? Infinity);

@@ -38,6 +38,11 @@ export class WallTime {
     this.#history = this.#histories.get(ORIGIN);
   }
 
+  /** `undefined` if the clocks do not agree. */
+  get origin(): number | undefined {
+    return this.#origin;
+  }
+
   /** Converts a cluster time to milliseconds since 1970. Returns `undefined` if the clocks do not agree. */
   at(time: number): number | undefined {
     return this.#origin === undefined ? undefined : Math.max(0, this.#origin + time);
