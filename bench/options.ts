@@ -25,6 +25,7 @@ export const SECTIONS = [
   "service-reads",
   "read-costs",
   "ycsb",
+  "adapters",
   "members",
   "values",
   "security",

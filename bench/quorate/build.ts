@@ -10,6 +10,7 @@ import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type * as Core from "../../src/raft/core/index.ts";
+import type * as Adapters from "../../src/store/adapters/index.ts";
 import type * as Main from "../../src/index.ts";
 import type * as Library from "../../src/raft/index.ts";
 
@@ -23,6 +24,7 @@ export type Connect = (options: Main.KvClientOptions) => Main.KvClient;
 
 interface Exports {
   readonly quorate: typeof Main;
+  readonly "quorate/adapters": typeof Adapters;
   readonly "quorate/core": typeof Core;
 }
 

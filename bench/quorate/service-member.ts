@@ -1,5 +1,7 @@
 /** A process that calls `embed`: `service-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
+import { withAdapters } from "../load/adapters.ts";
+import type { Job } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { Keys } from "../load/target.ts";
 import { importFrom } from "./build.ts";
@@ -25,9 +27,11 @@ if (keepsReading === true) {
   const keys = new Keys({ random: true });
   setInterval(() => void db.get(keys.next()).catch(() => undefined), 1);
 }
-const target = new QuorateTarget(() => db, []);
+const target = withAdapters(new QuorateTarget(() => db, []), async () =>
+  (await import("./adapters.ts")).adaptersOf(db, build),
+);
 serveJobs(
-  (job) => runLoad(target, job),
+  async (job: Job) => runLoad(await target(job), job),
   () => process.exit(0),
 );
 tellParent({ type: "ready" });

@@ -1,4 +1,4 @@
-/** Three processes that use one Redis through ioredis, with its default settings. */
+/** Three processes that use one Redis through ioredis, with its default settings. The adapters use node-redis, which they prefer. */
 
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";

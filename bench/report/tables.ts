@@ -34,6 +34,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",
   "read-costs": "Writes while each of three services makes a lease read every millisecond",
   ycsb: "The mixes of YCSB in three services, with lease reads and 10,000 zipfian keys",
+  adapters: "The adapters in a service on a follower with lease reads, next to those for Redis",
   members: "Writes of 256 clients, by the number of members",
   values: "Writes of 16 clients, by the size of the value",
   security: "Writes of 256 clients without encryption, with a secret and with certificates",

@@ -3,6 +3,7 @@
 import type { Clusters } from "../clusters.ts";
 import type { Section } from "../options.ts";
 import type { Run } from "../run.ts";
+import { measureAdapters } from "./adapters.ts";
 import { measureCore } from "./core.ts";
 import { measureElections } from "./elections.ts";
 import { measureEmbedding } from "./embedding.ts";
@@ -38,6 +39,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   "service-reads": alone(measureServiceReads),
   "read-costs": alone(measureReadCosts),
   ycsb: alone(measureYcsb),
+  adapters: alone(measureAdapters),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
   security: alone(loads.measureSecurity),

@@ -69,6 +69,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "embedding",
     "service-reads",
     "ycsb",
+    "adapters",
     "start",
     "footprint",
     "verify",

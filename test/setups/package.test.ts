@@ -142,6 +142,7 @@ describe("the code that a program loads", () => {
     library: /^dist\/src\/raft\/(core|node|storage)\//,
     member: /^dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
     "two-phase commit": /^dist\/src\/store\/two-phase\//,
+    adapters: /^dist\/src\/store\/adapters\//,
     store: /^dist\/src\/store\//,
   };
 
@@ -203,6 +204,7 @@ describe("the code that a program loads", () => {
   test("a program with a member and a simulation loads all parts", async () => {
     const { parts } = await loadedBy(`
       import { embed } from "quorate";
+      import "quorate/adapters";
       import "quorate/sim";
       const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });
       await db.close();`);

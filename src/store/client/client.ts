@@ -27,6 +27,8 @@ import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
 import type { KvRead, StoreCalls } from "./calls.ts";
+import { Channels } from "./channels.ts";
+import type { KvChannel } from "./channels.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
@@ -142,6 +144,7 @@ export class KvClient implements AsyncDisposable {
   readonly #locks: LockRequests;
   readonly #turns: Turns;
   readonly #cronJobs: CronJobs;
+  readonly #channels: Channels;
   #own: Shortcuts | undefined;
 
   /**
@@ -167,6 +170,7 @@ export class KvClient implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
+    this.#channels = new Channels(calls, this);
     allParts.set(this, { calls, ids: this.#ids, leases });
   }
 
@@ -520,6 +524,11 @@ export class KvClient implements AsyncDisposable {
   topic<Data extends Plain<Data>>(name: string): KvTopic<Data>;
   topic(name: string): KvTopic {
     return new KvTopic(this.#store, this.#ids, name);
+  }
+
+  /** Returns a channel, which sends messages to all processes. Its name has 1 to 256 characters. Throws `RAFT_INVALID_OPTION`. */
+  channel<Data extends Plain<Data> = KvValue>(name: string): KvChannel<Data> {
+    return this.#channels.open(name);
   }
 
   /**

@@ -1,0 +1,26 @@
+/** The adapters of quorate. */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { Keyv } from "keyv";
+import { Server } from "socket.io";
+import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
+import type { KvClient } from "../../src/index.ts";
+import type { Adapters } from "../load/adapters.ts";
+import { importFrom } from "./build.ts";
+
+export async function adaptersOf(db: KvClient, build: string): Promise<Adapters> {
+  const { keyvStore, rateLimitStore, sessionStore, socketIoAdapter } = await importFrom(
+    build,
+    "quorate/adapters",
+  );
+  const newServer = () => new Server({ adapter: socketIoAdapter(db, ClusterAdapterWithHeartbeat) });
+  const servers = [newServer(), newServer()] as const;
+  for (const { sockets } of servers)
+    while ((await sockets.adapter.serverCount()) < 2) await sleep(5);
+  return {
+    sessions: sessionStore(db),
+    limits: rateLimitStore(db, "bench", { timeoutMs: 10_000 }),
+    keyv: new Keyv({ store: keyvStore(db), throwOnErrors: true }),
+    servers,
+  };
+}

@@ -1,0 +1,90 @@
+/** The store for Keyv 5, and so for cache-manager. */
+
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import { checkOptions } from "../../raft/util/check-options.ts";
+import { partsOf } from "../client/client.ts";
+import type { KvClient } from "../client/client.ts";
+import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
+
+/** An entry is hidden so many milliseconds before its end, but for at most a tenth of its lifetime. */
+const MARGIN_MS = 50;
+
+/** Options for `keyvStore`. */
+export interface KeyvStoreOptions {
+  /** Keeps the entries of several services apart. The keys are `_keyv/NAME/KEY`. Default `"default"`. */
+  readonly name?: string | undefined;
+  /** Lifetime in milliseconds of an entry without one, because nothing is ever evicted. Default 86,400,000 (a day). */
+  readonly ttlMs?: number | undefined;
+}
+
+/** The methods that Keyv calls. They reject like reads and writes. */
+export interface KeyvStore {
+  readonly opts: { readonly dialect: string };
+  namespace?: string | undefined;
+  get<Value>(key: string): Promise<Value | undefined>;
+  /** The value has at most 1 MiB as JSON text. A `ttl` of 0 counts as none. */
+  set(key: string, value: unknown, ttl?: number): Promise<void>;
+  delete(key: string): Promise<boolean>;
+  /** Deletes the entries of the `namespace`. */
+  clear(): Promise<void>;
+  iterator<Value>(namespace?: string): AsyncGenerator<(string | Awaited<Value>)[], void>;
+  /** The store has no events. */
+  on(): KeyvStore;
+}
+
+interface Entry {
+  readonly value: unknown;
+  /** Only if the key of the store differs from it. */
+  readonly key?: string | undefined;
+  /** Keyv deletes an entry that is overdue by its own clock, and with it a value that another process has just stored. So it gets none after this time. */
+  readonly hiddenAt?: number | undefined;
+}
+
+/**
+ * Returns a store for one instance of Keyv. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * const cache = new Keyv({ store: keyvStore(db) });
+ * ```
+ */
+export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvStore {
+  partsOf(db);
+  checkOptions(options, { name: nameRule, ttlMs: ttlRule });
+  const { name = "default", ttlMs = DAY_MS } = options;
+  const prefix = `_keyv/${name}/`;
+  const prefixOf = (namespace = ""): string => (namespace ? `${prefix}${namespace}:` : prefix);
+  const store: KeyvStore = {
+    // Keyv iterates only over the stores of a few databases.
+    opts: { dialect: "etcd" },
+    async get<Value>(key: string) {
+      return visible((await db.get(prefix + keyFor(key))).value)?.value as Value | undefined;
+    },
+    async set(given, value, ttl = 0) {
+      if (ttl < 0) return void (await store.delete(given));
+      const [key, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
+      const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
+      const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;
+      const entry: Entry = { value, key: key === given ? undefined : given, hiddenAt };
+      await db.put(prefix + key, entry, { ttlMs: lifetimeMs ?? ttlMs });
+    },
+    async delete(key) {
+      const { previous } = await db.delete(prefix + keyFor(key), { previous: true });
+      return visible(previous?.value) !== undefined;
+    },
+    clear: async () => void (await db.deletePrefix(prefixOf(store.namespace))),
+    async *iterator<Value>(namespace?: string) {
+      for await (const { key, value } of db.scan({ prefix: prefixOf(namespace) })) {
+        const entry = visible(value);
+        if (entry !== undefined)
+          yield [entry.key ?? key.slice(prefix.length), entry.value as Awaited<Value>];
+      }
+    },
+    on: () => store,
+  };
+  return store;
+}
+
+function visible(value: unknown): Entry | undefined {
+  const entry = value as Entry | undefined;
+  return systemClock.wallTime() < (entry?.hiddenAt ?? Infinity) ? entry : undefined;
+}

@@ -1,0 +1,121 @@
+/** The store for express-rate-limit: one counter for each client, which ends with its window. */
+
+import { RaftError } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import {
+  checkOptions,
+  integer,
+  milliseconds,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import { partsOf } from "../client/client.ts";
+import type { KvClient } from "../client/client.ts";
+import { keyFor, nameRule, ttlOf } from "./keys.ts";
+
+/** Maximum number of blocked keys that a store remembers. */
+const MAX_BLOCKED = 10_000;
+
+/** Options for `rateLimitStore`. */
+export interface RateLimitStoreOptions {
+  /**
+   * The `limit` of the limiter. With it, this process remembers up to 10,000 blocked keys until their windows end, so that a flood writes
+   * nothing. It does not notice if another process resets such a key or lowers its count.
+   */
+  readonly limit?: number | undefined;
+  /** Maximum duration of a call in milliseconds. After it, `passOnStoreError` of the limiter decides. Default 1,000. */
+  readonly timeoutMs?: number | undefined;
+}
+
+interface Hits {
+  totalHits: number;
+  resetTime: Date;
+}
+
+/** The methods that express-rate-limit calls. They reject like reads and writes. */
+export interface RateLimitStore {
+  readonly prefix: string;
+  init(options: { readonly windowMs: number }): void;
+  get(key: string): Promise<Hits | undefined>;
+  increment(key: string): Promise<Hits>;
+  /** Never creates a counter, and never makes one negative. */
+  decrement(key: string): Promise<void>;
+  resetKey(key: string): Promise<void>;
+  resetAll(): Promise<void>;
+}
+
+interface Blocked {
+  readonly hits: number;
+  /** The end of the window, by the clock of the client. */
+  readonly until: number;
+  /** Number of requests since then that the cluster has not counted. */
+  uncounted: number;
+}
+
+/**
+ * Returns a store for one limiter of express-rate-limit. All processes share the counters of a `name`, which are the keys `_limits/NAME/KEY`.
+ * Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * app.use(rateLimit({ store: rateLimitStore(db, "login"), windowMs: 60_000, limit: 20 }));
+ * ```
+ */
+export function rateLimitStore(
+  db: KvClient,
+  name: string,
+  options: RateLimitStoreOptions = {},
+): RateLimitStore {
+  throwIfInvalid(nameRule("the name of a rate limit", name));
+  checkOptions(options, { limit: integer(0), timeoutMs: milliseconds });
+  const { limit = Infinity, timeoutMs = 1000 } = options;
+  const { clock } = partsOf(db).calls.settings;
+  const prefix = `_limits/${name}/`;
+  const blocked = new Map<string, Blocked>();
+  let ttlMs = 60_000;
+  return {
+    prefix,
+    init: ({ windowMs }) => void (ttlMs = ttlOf(windowMs)),
+    async get(given) {
+      const { value, expiresInMs = ttlMs } = await db.get(prefix + keyFor(given), { timeoutMs });
+      return typeof value === "number" ? hitsOf(value, expiresInMs) : undefined;
+    },
+    async increment(given) {
+      const key = prefix + keyFor(given);
+      const known = blocked.get(key);
+      if (known !== undefined && clock.now() < known.until)
+        return hitsOf(known.hits + (known.uncounted += 1), known.until - clock.now());
+      blocked.delete(key);
+      const now = clock.now();
+      const { value, expiresInMs } = await db.increment(key, 1, { ttlMs, timeoutMs });
+      if (value === undefined)
+        throw new RaftError("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
+      if (value > limit && expiresInMs !== undefined && !blocked.has(key))
+        blocked.set(key, { hits: value, until: now + expiresInMs, uncounted: 0 });
+      if (blocked.size > MAX_BLOCKED) blocked.delete(blocked.keys().next().value as string);
+      return hitsOf(value, expiresInMs ?? ttlMs);
+    },
+    async decrement(given) {
+      const key = prefix + keyFor(given);
+      const known = blocked.get(key);
+      if (known !== undefined && known.uncounted > 0) return void (known.uncounted -= 1);
+      blocked.delete(key);
+      // The second step leaves the safe integers if the count has become negative, which undoes all steps. This needs no read and no retry.
+      const steps = [-1, -Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
+      const then = steps.map((by) => ({ type: "increment", key, by }) as const);
+      await db.transaction({ then }, { timeoutMs });
+    },
+    async resetKey(given) {
+      const key = prefix + keyFor(given);
+      await db.delete(key, { timeoutMs });
+      blocked.delete(key);
+    },
+    async resetAll() {
+      await db.deletePrefix(prefix);
+      blocked.clear();
+    },
+  };
+}
+
+/** The limiter subtracts the time of its own clock, so `Retry-After` is right even if that clock is wrong. */
+function hitsOf(totalHits: number, restMs: number): Hits {
+  return { totalHits, resetTime: new Date(systemClock.wallTime() + restMs) };
+}

@@ -1,0 +1,212 @@
+/** The store for express-session and @fastify/session. A request that changes nothing usually writes nothing, and no request undoes a logout. */
+
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
+import { checkOptions, integer } from "../../raft/util/check-options.ts";
+import { partsOf } from "../client/client.ts";
+import type { KvClient } from "../client/client.ts";
+import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
+
+/** Options for `sessionStore`. */
+export interface SessionStoreOptions {
+  /** Keeps the sessions of several services apart. The keys are `_sessions/NAME/ID`. Default `"default"`. */
+  readonly name?: string | undefined;
+  /** Lifetime in milliseconds of a session whose cookie has no end. Default 86,400,000 (a day). */
+  readonly ttlMs?: number | undefined;
+  /**
+   * A request renews its session only after so many milliseconds, or after a tenth of the lifetime if that is less. So an idle session can end
+   * that much before its cookie. Default 60,000.
+   */
+  readonly touchAfterMs?: number | undefined;
+}
+
+type Callback<Value = void> = (error: unknown, value?: Value) => void;
+
+/** The methods that the libraries call. Each passes the errors of a read or a write to its callback. Only the library knows the type of a session. */
+export interface SessionStore {
+  get(id: string, callback: Callback<never>): void;
+  set(id: string, session: object, callback?: Callback): void;
+  touch(id: string, session: object, callback?: Callback): void;
+  destroy(id: string, callback?: Callback): void;
+  /** This method and `length` read all sessions. */
+  all(callback: Callback<never[]>): void;
+  length(callback: Callback<number>): void;
+  clear(callback?: Callback): void;
+}
+
+/**
+ * Returns a store for express-session, whose module is the second argument. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * app.use(session({ store: sessionStore(db, session), secret, resave: false, saveUninitialized: false }));
+ * ```
+ */
+export function sessionStore<Base>(
+  db: KvClient,
+  library: { readonly Store: abstract new () => Base },
+  options?: SessionStoreOptions,
+): Base & SessionStore;
+/** Returns a store for @fastify/session. Throws `RAFT_INVALID_OPTION`. */
+export function sessionStore(db: KvClient, options?: SessionStoreOptions): SessionStore;
+export function sessionStore(db: KvClient, second?: object, third?: object): SessionStore {
+  const { Store } = Object(second) as { Store?: new () => object };
+  const sessions = new Sessions(db, (Store === undefined ? second : third) ?? {});
+  const methods: SessionStore = {
+    get: (id, callback) => answer(sessions.get(id) as Promise<never>, callback),
+    set: (id, session, callback) => answer(sessions.set(id, session), callback),
+    touch: (id, session, callback) => answer(sessions.touch(id, session), callback),
+    destroy: (id, callback) => answer(sessions.destroy(id), callback),
+    all: (callback) => answer(sessions.all() as Promise<never[]>, callback),
+    length: (callback) => answer(sessions.count(), callback),
+    clear: (callback) => answer(sessions.clear(), callback),
+  };
+  return Store === undefined ? methods : Object.assign(new Store(), methods);
+}
+
+/** Calls back outside of the promise, because an exception of the callback is no error of the store. */
+function answer<Value>(call: Promise<Value>, callback: Callback<Value> = () => undefined): void {
+  call.then(
+    (value) => process.nextTick(callback, null, value),
+    (error: unknown) => process.nextTick(callback, error),
+  );
+}
+
+interface Session {
+  cookie?: { expires?: Date | string | null; originalMaxAge?: number | null };
+  /** Both libraries copy this field to the session of the request. Nothing else tells a new session from one that has ended meanwhile. */
+  quorate?: unknown;
+}
+
+/** The state of a session when a request has loaded it. JSON leaves it out. */
+class Loaded {
+  readonly id: string;
+  /** `undefined` after a write. */
+  #text: string | undefined;
+  /** The end of the lifetime, by the clock of the client. */
+  readonly endsAt: number;
+
+  constructor(id: string, text: string, endsAt: number) {
+    this.id = id;
+    this.#text = text;
+    this.endsAt = endsAt;
+  }
+
+  /** Returns whether the session must be written. After that, it always must. */
+  isChangedBy(text: string): boolean {
+    if (text !== this.#text) this.#text = undefined;
+    return this.#text === undefined;
+  }
+
+  toJSON(): undefined {
+    return undefined;
+  }
+}
+
+class Sessions {
+  readonly #db: KvClient;
+  readonly #clock: Clock;
+  readonly #prefix: string;
+  readonly #ttlMs: number;
+  readonly #touchAfterMs: number;
+  /** The renewals in flight, by key. */
+  readonly #renewing = new Map<string, Promise<void>>();
+
+  constructor(db: KvClient, options: SessionStoreOptions) {
+    checkOptions(options, { name: nameRule, ttlMs: ttlRule, touchAfterMs: integer(0) });
+    this.#db = db;
+    this.#clock = partsOf(db).calls.settings.clock;
+    this.#prefix = `_sessions/${options.name ?? "default"}/`;
+    this.#ttlMs = options.ttlMs ?? DAY_MS;
+    this.#touchAfterMs = options.touchAfterMs ?? 60_000;
+  }
+
+  async get(id: string): Promise<Session | null> {
+    const { value, expiresInMs = 0 } = await this.#db.get(this.#prefix + keyFor(id));
+    if (typeof value !== "string") return null;
+    const session = sessionIn(value, expiresInMs);
+    session.quorate = new Loaded(id, value, this.#clock.now() + expiresInMs);
+    return session;
+  }
+
+  async set(id: string, session: Session): Promise<void> {
+    const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
+    const [loaded, ttlMs] = [loadedIn(session, id), this.#lifetimeOf(session)];
+    if (ttlMs <= 0) return await this.destroy(id);
+    if (loaded === undefined) return void (await this.#db.put(key, value, { ttlMs }));
+    if (!loaded.isChangedBy(value)) return await this.touch(id, session);
+    const when = [{ key, expected: { type: "absent" } }] as const;
+    await this.#db.transaction({ when, then: [], else: [{ type: "put", key, value, ttlMs }] });
+  }
+
+  /** Never writes the data, which a slow request would bring back after a logout. */
+  async touch(id: string, session: Session): Promise<void> {
+    const [loaded, ttlMs] = [loadedIn(session, id), this.#lifetimeOf(session)];
+    if (ttlMs <= 0) return await this.destroy(id);
+    if (loaded !== undefined && !this.#isDue(loaded.endsAt - this.#clock.now(), ttlMs)) return;
+    const key = this.#prefix + keyFor(id);
+    const renewal =
+      this.#renewing.get(key) ?? this.#renew(key, ttlMs).finally(() => this.#renewing.delete(key));
+    this.#renewing.set(key, renewal);
+    await renewal;
+  }
+
+  async destroy(id: string): Promise<void> {
+    await this.#db.delete(this.#prefix + keyFor(id));
+  }
+
+  async all(): Promise<Session[]> {
+    const sessions = [];
+    for await (const { value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix }))
+      sessions.push(sessionIn(value as string, expiresInMs));
+    return sessions;
+  }
+
+  async count(): Promise<number> {
+    let count = 0;
+    for (const entries = this.#db.scan({ prefix: this.#prefix }); !(await entries.next()).done;)
+      count += 1;
+    return count;
+  }
+
+  async clear(): Promise<void> {
+    await this.#db.deletePrefix(this.#prefix);
+  }
+
+  /** Reads first, because another request may have renewed the session since this one has loaded it. */
+  async #renew(key: string, ttlMs: number): Promise<void> {
+    const { value, expiresInMs = 0 } = await this.#db.get(key);
+    if (value !== undefined && this.#isDue(expiresInMs, ttlMs)) await this.#db.expire(key, ttlMs);
+  }
+
+  #isDue(restMs: number, ttlMs: number): boolean {
+    return Math.abs(ttlMs - restMs) >= Math.min(this.#touchAfterMs, ttlMs / 10);
+  }
+
+  #lifetimeOf({ cookie }: Session): number {
+    const restMs = new Date(cookie?.expires ?? NaN).getTime() - systemClock.wallTime();
+    return Number.isNaN(restMs) ? this.#ttlMs : ttlOf(restMs);
+  }
+}
+
+/** A session can get the fields of another one after a login. */
+function loadedIn({ quorate }: Session, id: string): Loaded | undefined {
+  return quorate instanceof Loaded && quorate.id === id ? quorate : undefined;
+}
+
+/** Stores only whether the cookie has an end, because each request moves it. The lifetime of the key says when it is. */
+function textOf(session: Session): string {
+  const cookie = JSON.parse(JSON.stringify(session.cookie ?? {})) as Required<Session>["cookie"];
+  const ageMs = cookie.originalMaxAge;
+  // express-session 1.19 computes this from two readings of the clock in each request, so it can lose a millisecond.
+  const originalMaxAge = (ageMs && Math.round(ageMs / 100) * 100) || ageMs;
+  const times = { expires: Boolean(cookie.expires), originalMaxAge, originalExpires: undefined };
+  return JSON.stringify({ ...session, cookie: { ...cookie, ...times } });
+}
+
+function sessionIn(text: string, restMs: number): Session {
+  const session = JSON.parse(text) as Required<Session>;
+  const { cookie } = session;
+  // @fastify/session compares this with its own clock.
+  cookie.expires = cookie.expires ? new Date(systemClock.wallTime() + restMs).toJSON() : null;
+  return session;
+}

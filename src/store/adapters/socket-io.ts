@@ -1,0 +1,240 @@
+/**
+ * The adapter for socket.io. All namespaces share one channel: they keep one order, and strangers who open many namespaces start no more watches.
+ * A packet that is too large for a message is sent in parts.
+ */
+
+import { decode, encode } from "../../raft/codec/msgpack.ts";
+import { messageOf } from "../../raft/errors.ts";
+import {
+  checkOptions,
+  hasMethods,
+  isObject,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
+import { warningEvery } from "../../raft/util/logging.ts";
+import { pause } from "../../raft/util/scope.ts";
+import type { KvChannel } from "../client/channels.ts";
+import { partsOf } from "../client/client.ts";
+import type { ClientParts, KvClient } from "../client/client.ts";
+import { keyFor, nameRule } from "./keys.ts";
+
+/** With Base64, a part stays below the limit of a message. */
+const PART_BYTES = 128 * 1024;
+
+/** Maximum number of senders whose last packet is incomplete. A sender can die before the last part. */
+const MAX_INCOMPLETE = 64;
+
+const RETRY_MS = 1000;
+const WARN_EVERY_MS = 10_000;
+
+/** Options for `socketIoAdapter`. */
+export interface SocketIoAdapterOptions {
+  /** Keeps the servers of several services apart. The channel is `socket.io/NAME`. Default `"default"`. */
+  readonly name?: string | undefined;
+}
+
+/** The parts of `ClusterAdapterWithHeartbeat` that this file uses. */
+interface ClusterAdapter {
+  readonly uid: string;
+  readonly nsp: { readonly name: string; readonly server: { readonly opts?: object } };
+  init(): void;
+  close(): void;
+  onMessage(message: unknown): void;
+  onResponse(response: unknown): void;
+  emit(event: "gap"): void;
+}
+
+/** `from` and `to` are ids of adapters. Only a response has `to`. */
+interface Part {
+  readonly namespace: string;
+  readonly from: string;
+  readonly to?: string | undefined;
+  readonly start: number;
+  readonly isLast: boolean;
+  readonly bytes: Uint8Array;
+}
+
+/**
+ * Returns an adapter for socket.io 4. The second argument is `ClusterAdapterWithHeartbeat` from socket.io-adapter. Throws `RAFT_INVALID_OPTION`.
+ *
+ * ```ts
+ * io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat));
+ * ```
+ *
+ * A server delivers to its own clients at once, also without the cluster. If it has missed packets of other servers, the adapter of each
+ * namespace emits `"gap"`. The logger of `db` gets a warning then, and for packets that could not be sent. It has no connection state recovery.
+ */
+export function socketIoAdapter<Adapter>(
+  db: KvClient,
+  base: { readonly prototype: Adapter },
+  options: SocketIoAdapterOptions = {},
+): (namespace: unknown) => Adapter {
+  const methods = hasMethods("onMessage", "onResponse", "scheduleHeartbeat");
+  throwIfInvalid(methods("ClusterAdapterWithHeartbeat", (base as typeof base | null)?.prototype));
+  checkOptions(options, { name: nameRule });
+  const parts = partsOf(db);
+  const hub = new Hub(db.channel(`socket.io/${options.name ?? "default"}`), parts);
+  const Base = base as unknown as new (namespace: unknown, options: object) => ClusterAdapter;
+  class QuorateAdapter extends Base {
+    constructor(namespace: ClusterAdapter["nsp"]) {
+      if (Reflect.get(namespace.server.opts ?? {}, "connectionStateRecovery"))
+        throwIfInvalid(["the adapter for socket.io does not support connectionStateRecovery"]);
+      super(namespace, {});
+      hub.add(this, () => super.init());
+    }
+
+    /** The first heartbeat waits for the subscription, because the other servers answer it. */
+    override init(): void {}
+
+    // oxlint-disable-next-line typescript/no-misused-promises -- socket.io awaits it.
+    override async close(): Promise<void> {
+      super.close();
+      await hub.delete(this);
+    }
+
+    /** The base class waits for this before it serves its own clients, and ignores errors. */
+    async doPublish(message: unknown): Promise<void> {
+      hub.send(this, message);
+    }
+
+    async doPublishResponse(requester: string, response: unknown): Promise<void> {
+      hub.send(this, response, requester);
+    }
+  }
+  return QuorateAdapter as unknown as (namespace: unknown) => Adapter;
+}
+
+/** Connects the adapters of one process with the channel, as long as there are any. */
+class Hub {
+  readonly #channel: KvChannel<Part>;
+  readonly #calls: ClientParts["calls"];
+  readonly #warn: (text: string, subject?: string) => void;
+  /** By their namespace, each with the function that sends its first heartbeat. */
+  readonly #adapters = new Map<string, Map<ClusterAdapter, () => void>>();
+  /** The bytes of incomplete packets, by their sender. */
+  readonly #incomplete = new Map<string, Uint8Array[]>();
+  #subscription: AbortController | undefined;
+  #isSubscribed = false;
+  #lastSent: Promise<void> = Promise.resolve();
+
+  constructor(channel: KvChannel<Part>, { calls, leases }: ClientParts) {
+    this.#channel = channel;
+    this.#calls = calls;
+    this.#warn = warningEvery(WARN_EVERY_MS, leases.settings);
+  }
+
+  add(adapter: ClusterAdapter, greet: () => void): void {
+    const name = keyFor(adapter.nsp.name);
+    this.#adapters.set(name, (this.#adapters.get(name) ?? new Map()).set(adapter, greet));
+    if (this.#isSubscribed) greet();
+    if (this.#subscription !== undefined) return;
+    this.#subscription = new AbortController();
+    void this.#follow(this.#subscription.signal);
+  }
+
+  /** Resolves when the last packet of the adapter has been sent. */
+  async delete(adapter: ClusterAdapter): Promise<void> {
+    const name = keyFor(adapter.nsp.name);
+    this.#adapters.get(name)?.delete(adapter);
+    if (this.#adapters.get(name)?.size === 0) this.#adapters.delete(name);
+    if (this.#adapters.size === 0) {
+      this.#subscription?.abort();
+      [this.#subscription, this.#isSubscribed] = [undefined, false];
+    }
+    await this.#lastSent;
+  }
+
+  send({ uid: from, nsp }: ClusterAdapter, packet: unknown, to?: string): void {
+    const onError = (error: unknown): void => {
+      if (this.#calls.closing.aborted) return;
+      this.#warn(`other servers of socket.io may have missed packets: ${messageOf(error)}`, "send");
+    };
+    try {
+      const [namespace, all] = [keyFor(nsp.name), encode(asSent(packet))];
+      for (let start = 0; start < all.length; start += PART_BYTES) {
+        const bytes = all.subarray(start, start + PART_BYTES);
+        const part = {
+          namespace,
+          from,
+          to,
+          start,
+          isLast: start + PART_BYTES >= all.length,
+          bytes,
+        };
+        this.#lastSent = this.#channel.publish(part).catch(onError);
+      }
+    } catch (error) {
+      onError(error);
+    }
+  }
+
+  async #follow(signal: AbortSignal): Promise<void> {
+    const { closing, settings } = this.#calls;
+    for (let isFirst = true; !signal.aborted && !closing.aborted; isFirst = false) {
+      try {
+        if (!isFirst) await pause(settings.clock, RETRY_MS, closing);
+        const events = await this.#channel.subscribe({ signal });
+        if (signal.aborted) return;
+        this.#isSubscribed = true;
+        for (const adapters of this.#adapters.values()) adapters.forEach((greet) => greet());
+        if (!isFirst) this.#onGap();
+        for await (const event of events)
+          if (event.type === "gap") this.#onGap();
+          else this.#receive(event.data);
+      } catch (error) {
+        if (signal.aborted || closing.aborted) return;
+        this.#warn(`socket.io gets no packets of other servers: ${messageOf(error)}`, "follow");
+      }
+    }
+  }
+
+  #receive({ namespace, from, to, start, isLast, bytes }: Part): void {
+    const receivers = [...(this.#adapters.get(namespace)?.keys() ?? [])].filter(({ uid }) =>
+      to === undefined ? uid !== from : uid === to,
+    );
+    const parts = (start > 0 && this.#incomplete.get(from)) || [];
+    this.#incomplete.delete(from);
+    // The sender has warned about a part that is missing.
+    if (receivers.length === 0 || parts.length * PART_BYTES !== start) return;
+    parts.push(bytes);
+    if (!isLast) {
+      if (this.#incomplete.set(from, parts).size > MAX_INCOMPLETE)
+        this.#incomplete.delete(this.#incomplete.keys().next().value as string);
+      return;
+    }
+    for (const adapter of receivers)
+      this.#guarded(() => {
+        const packet = decode(Buffer.concat(parts));
+        if (to === undefined) adapter.onMessage(packet);
+        else adapter.onResponse(packet);
+      });
+  }
+
+  #onGap(): void {
+    this.#warn("socket.io has missed packets of other servers: raise watchHistoryBytes");
+    this.#incomplete.clear();
+    for (const adapters of this.#adapters.values())
+      for (const adapter of adapters.keys()) this.#guarded(() => adapter.emit("gap"));
+  }
+
+  /** One listener of the application must not end the subscription of all. */
+  #guarded(deliver: () => void): void {
+    try {
+      deliver();
+    } catch (error) {
+      this.#warn(`a listener of socket.io has failed: ${messageOf(error)}`, "listener");
+    }
+  }
+}
+
+/** Converts data as socket.io does for its own clients. msgpackr would ignore `toJSON` of a plain object, and send the fields that it hides. */
+function asSent(item: unknown): unknown {
+  if (!isObject(item)) return typeof item === "function" ? undefined : item;
+  if (item instanceof ArrayBuffer) return new Uint8Array(item);
+  if (ArrayBuffer.isView(item))
+    return new Uint8Array(item.buffer, item.byteOffset, item.byteLength);
+  const data: unknown = typeof item["toJSON"] === "function" ? item["toJSON"]() : item;
+  if (Array.isArray(data)) return data.map(asSent);
+  if (!isObject(data)) return data;
+  return Object.fromEntries(Object.entries(data).map(([name, part]) => [name, asSent(part)]));
+}

@@ -1,0 +1,171 @@
+/**
+ * Channels, which send a message to all processes. They need no command of their own: a publisher writes its messages to the key
+ * `_channel/NAME/PUBLISHER`, one line each, and subscribers watch these keys.
+ */
+
+import type { Calls } from "../../raft/client/calls.ts";
+import { rejection } from "../../raft/errors.ts";
+import { abortSignal, checkOptions, must, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { randomHex } from "../../raft/util/random.ts";
+import type { KvChange } from "../protocol/changes.ts";
+import { textOf, valueFromJson } from "../protocol/plain-data.ts";
+import { isKey, MAX_VALUE_LENGTH, orInvalid } from "../protocol/values.ts";
+import type { KvValue } from "../protocol/values.ts";
+import { Events } from "./events.ts";
+import { ChangeReader } from "./watch.ts";
+import type { Position } from "./watch.ts";
+
+/** Maximum length of a message as JSON text, and of all messages of a client that wait. */
+const MAX_MESSAGE_LENGTH = 256 * 1024;
+const MAX_WAITING_LENGTH = 8 * 2 ** 20;
+
+/** A waiting message counts as so much longer, for its promise. */
+const ENTRY_LENGTH = 64;
+
+/** Lifetime of the key of a publisher in milliseconds. Subscribers get its changes, and never read it. */
+const TTL_MS = 10_000;
+
+const nameRule = must("a text of 1 to 256 characters", (name) => isKey(name) && name.length <= 256);
+
+/** A message, or the notice that this subscriber has missed an unknown number of messages. */
+export type ChannelEvent<Data = KvValue> =
+  { readonly type: "message"; readonly data: Data } | { readonly type: "gap" };
+
+const GAP = Object.freeze({ type: "gap" } as const);
+
+/** Sends messages to all processes that have subscribed. It keeps none for later subscribers. */
+export interface KvChannel<Data = KvValue> {
+  /**
+   * Sends plain data of at most 262,144 characters as JSON text, and resolves when a majority has stored it. The messages of one client
+   * arrive in the order of the calls, which need not await each other. Only a message whose call rejects with the `outcome` `"unknown"` can come late.
+   *
+   * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if messages of 8 MiB are waiting in this client.
+   */
+  publish(data: Data): Promise<void>;
+  /**
+   * Resolves when all later messages will arrive. It waits while the cluster is unavailable. All subscribers get the messages in the same order, also
+   * those of their own client. One that falls behind by more than `watchHistoryBytes` gets a `gap`, and then newer messages.
+   *
+   * The iteration ends when `signal` aborts or the client is closed. Rejects like a read.
+   */
+  subscribe(options?: {
+    readonly signal?: AbortSignal | undefined;
+  }): Promise<AsyncIterableIterator<ChannelEvent<Data>>>;
+}
+
+interface Keys {
+  put(key: string, value: string, options: { readonly ttlMs: number }): Promise<unknown>;
+}
+
+/** Messages that share one write. */
+interface Pack {
+  readonly lines: string[];
+  length: number;
+  readonly written: Promise<void>;
+  readonly settle: (write: Promise<void>) => void;
+}
+
+/** The channels of one client. */
+export class Channels {
+  readonly #calls: Calls;
+  readonly #keys: Keys;
+  #id: string | undefined;
+  /** The packs that wait, for each key with a write in flight. Concurrent writes would have no order. */
+  readonly #waiting = new Map<string, Pack[]>();
+  #waitingLength = 0;
+
+  constructor(calls: Calls, keys: Keys) {
+    this.#calls = calls;
+    this.#keys = keys;
+  }
+
+  /** Throws `RAFT_INVALID_OPTION`. */
+  open<Data>(name: string): KvChannel<Data> {
+    throwIfInvalid(nameRule("the name of a channel", name));
+    const prefix = `_channel/${name.replaceAll(/[%/]/g, encodeURIComponent)}/`;
+    const key = prefix + (this.#id ??= randomHex(this.#calls.settings.random));
+    return {
+      publish: async (data) => this.#publish(key, lineOf(data)),
+      subscribe: async (options = {}) => {
+        checkOptions(options, { signal: abortSignal });
+        const { signal } = options;
+        const reader = new ChangeReader(this.#calls, { isPrefix: true, text: prefix }, "", false);
+        const { position } = await reader.state({ signal });
+        return new Events(this.#calls.closing, signal, (ending) =>
+          eventsAfter<Data>(position, reader, ending),
+        );
+      },
+    };
+  }
+
+  #publish(key: string, line: string): Promise<void> {
+    const length = line.length + ENTRY_LENGTH;
+    if (this.#waitingLength + length > MAX_WAITING_LENGTH)
+      throw rejection("RAFT_OVERLOADED", "messages of 8 MiB are waiting: await the earlier ones");
+    const packs = this.#waiting.get(key) ?? [];
+    let pack = packs.at(-1);
+    if (pack === undefined || pack.length + length > MAX_VALUE_LENGTH)
+      packs.push((pack = newPack()));
+    pack.lines.push(line);
+    pack.length += length;
+    this.#waitingLength += length;
+    if (!this.#waiting.has(key)) void this.#writeAll(key, packs);
+    return pack.written;
+  }
+
+  async #writeAll(key: string, packs: Pack[]): Promise<void> {
+    this.#waiting.set(key, packs);
+    // The running code may publish more.
+    await Promise.resolve();
+    for (let pack = packs.shift(); pack !== undefined; pack = packs.shift()) {
+      const write = this.#keys.put(key, pack.lines.join("\n"), { ttlMs: TTL_MS });
+      await write.catch(() => undefined);
+      this.#waitingLength -= pack.length;
+      pack.settle(write.then(() => undefined));
+    }
+    this.#waiting.delete(key);
+  }
+}
+
+function newPack(): Pack {
+  let settle: Pack["settle"] | undefined;
+  const written = new Promise<void>((resolve) => (settle = resolve));
+  return { lines: [], length: 0, written, settle: settle as Pack["settle"] };
+}
+
+/** JSON text has no line break. */
+function lineOf(data: unknown): string {
+  const options = { isSorted: false, maxLength: MAX_MESSAGE_LENGTH };
+  const line = orInvalid(() => textOf("the message", data, options));
+  if (line !== undefined) return line;
+  const text = `a message must have at most ${MAX_MESSAGE_LENGTH} characters as JSON text`;
+  throw rejection("RAFT_TOO_LARGE", text);
+}
+
+async function* eventsAfter<Data>(
+  start: Position,
+  reader: ChangeReader,
+  signal: AbortSignal,
+): AsyncGenerator<ChannelEvent<Data>, undefined> {
+  for (let position = start; ;) {
+    const step = await reader.next(position, true, { signal });
+    position = step.position;
+    if (step.event.type === "state") yield GAP;
+    for (const change of step.event.changes)
+      for (const event of eventsIn<Data>(change)) {
+        signal.throwIfAborted();
+        yield event;
+      }
+  }
+}
+
+function eventsIn<Data>({ type, value }: KvChange<KvValue>): readonly ChannelEvent<Data>[] {
+  if (type !== "put") return [];
+  try {
+    const lines = (value as string).split("\n");
+    return lines.map((line) => ({ type: "message", data: valueFromJson(line) as Data }));
+  } catch {
+    // Another program has written this key.
+    return [GAP];
+  }
+}

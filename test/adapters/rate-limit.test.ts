@@ -1,0 +1,97 @@
+/** Tests the store for express-rate-limit. */
+
+import { expect, onTestFinished, test, vi } from "vitest";
+import type { KvClient } from "../../src/index.ts";
+import { rateLimitStore } from "../../src/store/adapters/index.ts";
+import type { RateLimitStoreOptions } from "../../src/store/adapters/index.ts";
+import { testCluster } from "../../src/store/testing/index.ts";
+import { HOUR_MS, limitedApp, ODD_KEYS } from "./support.ts";
+
+const windowMs = 60_000;
+
+function storeOn(db: KvClient, options?: RateLimitStoreOptions) {
+  const store = rateLimitStore(db, "login", options);
+  store.init({ windowMs });
+  return store;
+}
+
+test("store rule 184: a window starts again, and Retry-After is right with a wrong clock", async () => {
+  await using db = await testCluster();
+  const app = await limitedApp(rateLimitStore(db, "login"), { windowMs, limit: 1 });
+  const ask = async () => {
+    const { status, headers } = await fetch(app);
+    return [status, headers.get("retry-after")];
+  };
+  const now = Date.now.bind(Date);
+  onTestFinished(() => void vi.restoreAllMocks());
+
+  expect(await ask()).toEqual([200, null]);
+  await db.advance(20_500);
+  vi.spyOn(Date, "now").mockImplementation(() => now() + HOUR_MS);
+  expect(await ask()).toEqual([429, "40"]);
+  await db.advance(40_000);
+  expect([await ask(), await ask()]).toEqual([
+    [200, null],
+    [429, "60"],
+  ]);
+});
+
+test("store rule 182: each key of a stranger is counted apart, and expires", async () => {
+  await using db = await testCluster();
+  const store = storeOn(db);
+  const keys = [...ODD_KEYS, undefined as never, "x".repeat(2 ** 23)];
+
+  for (const hits of [1, 2])
+    for (const key of keys) expect((await store.increment(key)).totalHits).toBe(hits);
+  await db.advance(windowMs + 10);
+
+  expect((await db.range()).entries).toEqual([]);
+});
+
+test("store rule 184: decrement keeps the window, and leaves no counter that is negative or permanent", async () => {
+  await using db = await testCluster();
+  const store = storeOn(db);
+  await Promise.all([store.increment("a"), store.increment("a")]);
+
+  await store.decrement("a");
+  expect(await store.get("a")).toMatchObject({ totalHits: 1 });
+  await Promise.all([store.decrement("a"), store.decrement("a")]);
+  expect(await store.get("a")).toMatchObject({ totalHits: 0 });
+  await db.advance(windowMs + 10);
+  await store.decrement("a");
+
+  expect([await store.get("a"), (await db.range()).entries]).toEqual([undefined, []]);
+});
+
+test("store rule 184: with the option limit, a flood writes nothing and lowers no count, until the window ends", async () => {
+  await using db = await testCluster();
+  const store = storeOn(db, { limit: 2 });
+  for (let n = 0; n < 3; n += 1) await store.increment("a");
+  const { index } = await db.get("none");
+
+  // As with skipFailedRequests, for which each blocked request has failed.
+  for (let n = 0; n < 100; n += 1) {
+    expect((await store.increment("a")).totalHits).toBe(4);
+    await store.decrement("a");
+  }
+
+  expect((await db.get("none")).index).toBe(index);
+  await db.advance(windowMs + 10);
+  expect((await store.increment("a")).totalHits).toBe(1);
+});
+
+test("store rule 184: a reset and a decrement of a counted request end a block that a store remembers", async () => {
+  await using db = await testCluster();
+  const store = storeOn(db, { limit: 1 });
+  const hit = async () => (await store.increment("a")).totalHits;
+
+  for (const undo of [
+    () => store.resetKey("a"),
+    () => store.resetAll(),
+    () => Promise.all([store.decrement("a"), store.decrement("a")]),
+  ]) {
+    expect([await hit(), await hit()]).toEqual([1, 2]);
+    await undo();
+  }
+  expect(await hit()).toBe(1);
+});
