@@ -59,7 +59,21 @@ test("store rule 182: an entry of any key is kept apart, is listed with that key
   expect(await keyv.getMany([...ODD_KEYS])).toEqual([...ODD_KEYS.keys()]);
   expect(new Set(await entriesOf(keyv))).toEqual(new Set(ODD_KEYS.map((key, n) => [key, n])));
   await keyv.clear();
-  expect((await db.range()).entries).toMatchObject([{ key: "_keyv/default/ab:k" }]);
+  expect((await db.range()).entries).toMatchObject([{ key: "_keyv/default/ab/ab:k" }]);
+});
+
+test("store rule 182: namespaces are kept apart and are cleared, also if Keyv does not put them into the keys", async () => {
+  await using db = await testCluster();
+  const all = ["a", "a:b", "a/b", ...ODD_KEYS].map(
+    (namespace) => new Keyv({ store: keyvStore(db), namespace, useKeyPrefix: false }),
+  );
+  for (const [n, keyv] of all.entries()) await keyv.set("k", n);
+
+  for (const [n, keyv] of all.entries()) {
+    expect(await entriesOf(keyv)).toEqual([["k", n]]);
+    await keyv.clear();
+    expect(await keyv.get("k")).toBeUndefined();
+  }
 });
 
 test("cache-manager shares a result between two instances", async () => {

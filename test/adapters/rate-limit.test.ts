@@ -39,7 +39,8 @@ test("store rule 184: a window starts again, and Retry-After is right with a wro
 test("store rule 182: each key of a stranger is counted apart, and expires", async () => {
   await using db = await testCluster();
   const store = storeOn(db);
-  const keys = [...ODD_KEYS, undefined as never, "x".repeat(2 ** 23)];
+  const body = JSON.parse('{ "toString": 1 }') as never;
+  const keys = [...ODD_KEYS, undefined as never, body, "x".repeat(2 ** 23)];
 
   for (const hits of [1, 2])
     for (const key of keys) expect((await store.increment(key)).totalHits).toBe(hits);
@@ -94,4 +95,30 @@ test("store rule 184: a reset and a decrement of a counted request end a block t
     await undo();
   }
   expect(await hit()).toBe(1);
+});
+
+test("store rule 184: with the option limit, the requests of a flood that time out are blocked, too", async () => {
+  await using db = await testCluster();
+  const increment = db.increment.bind(db);
+  db.increment = async (...all) => {
+    const result = await increment(...all);
+    if (result.value === 4) throw new Error("too late");
+    return result;
+  };
+  const store = storeOn(db, { limit: 2 });
+
+  const flood = await Promise.all([1, 2, 3, 4].map(() => store.increment("a")));
+
+  expect(flood.map(({ totalHits }) => totalHits)).toEqual([1, 2, 3, 4]);
+});
+
+test("store rule 184: a limit of the store that is lower than that of the limiter leaves no request uncounted", async () => {
+  await using db = await testCluster();
+  const open = () => limitedApp(rateLimitStore(db, "login", { limit: 1 }), { limit: 4 });
+  const [a, b] = [await open(), await open()];
+
+  const statuses = [];
+  for (const app of [a, a, a, a, b]) statuses.push((await fetch(app)).status);
+
+  expect(statuses).toEqual([200, 200, 200, 200, 429]);
 });

@@ -1,6 +1,6 @@
 /** Tests the session store with express-session and @fastify/session. */
 
-import { promisify } from "node:util";
+import { inspect, promisify } from "node:util";
 import session from "express-session";
 import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../src/index.ts";
@@ -18,7 +18,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     const ask = await logIn(a);
 
     expect([await ask(`${b}/visit`), await ask(`${a}/visit`)]).toEqual(["ann 1", "ann 2"]);
-    expect(JSON.parse(await ask(`${b}/dump`))).toEqual(["cookie", "user", "visits"]);
+    expect(await ask(`${b}/dump`)).toMatch(/^\["cookie",("__fastify\w+",)?"user","visits"\]$/);
     await ask(`${b}/logout`);
     expect([await ask(a), (await db.range()).entries]).toEqual(["nobody 0", []]);
   });
@@ -37,6 +37,20 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
 
     expect(await slow).toMatch(/^ann/);
     expect([await ask(a), (await db.range()).entries]).toEqual(["nobody 0", []]);
+  });
+
+  test("a slow request does not bring back a session that was regenerated", async () => {
+    await using db = await testCluster();
+    const gate = new Gate();
+    const app = await startApp(db, gate);
+    const ask = await logIn(app);
+
+    const slow = ask(`${app}/slow-visit`);
+    await gate.arrived;
+    await ask(`${app}/regenerate`);
+    gate.open();
+
+    expect([await slow, await ask(app)]).toEqual(["ann 1", "nobody 0"]);
   });
 
   test("a slow request that only reads does not undo the change of another one", async () => {
@@ -78,6 +92,9 @@ function promisesOf(db: KvClient, options?: SessionStoreOptions) {
       store.get(id, end),
     ),
     set: promisify<string, object, void>((id, data, end) => store.set(id, data, end)),
+    compareAndSet: promisify<string, string, object, void>((id, generation, data, end) =>
+      store.compareAndSet(id, generation, data, end),
+    ),
     all: promisify<unknown>((end) => store.all(end)),
     length: promisify<unknown>((end) => store.length(end)),
     clear: promisify((end: (error: unknown) => void) => store.clear(end)),
@@ -92,7 +109,7 @@ test("store rule 182: a session of any id is kept apart, and ends after a day wi
 
   for (const [n, id] of ODD_KEYS.entries())
     expect(await store.get(id)).toMatchObject({ cookie: { expires: null }, n });
-  expect(await other.all()).toEqual([{ cookie: { expires: null } }]);
+  expect(await other.all()).toEqual([{ id: "", cookie: { expires: null } }]);
   await other.clear();
   await db.advance(23 * HOUR_MS);
   expect([await store.length(), await other.length()]).toEqual([ODD_KEYS.length, 0]);
@@ -109,7 +126,10 @@ test("store rule 183: a session is written if a request changes it back, or copi
   for (const n of [2, 1]) await store.set("a", { ...loaded, n });
   await store.set("b", { ...loaded });
 
-  expect(await store.all()).toMatchObject([{ n: 1 }, { n: 1 }]);
+  expect(await store.all()).toMatchObject([
+    { id: "a", n: 1 },
+    { id: "b", n: 1 },
+  ]);
 });
 
 test("store rule 183: a millisecond that express-session loses of originalMaxAge is no change", async () => {
@@ -121,6 +141,57 @@ test("store rule 183: a millisecond that express-session loses of originalMaxAge
   await store.set("a", { ...loaded, cookie: { originalMaxAge: HOUR_MS - 1 } });
 
   expect(await lastIndex(db)).toBe(before);
+});
+
+const of = (generation: string) => ({ cookie: {}, __fastifySessionMetadata: { generation } });
+
+test("store rule 183: compareAndSet replaces only the expected generation, and writes no unchanged session", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+  const refused = { status: "rejected", reason: { code: "ENOENT" } };
+  await expect(store.compareAndSet("a", "a", of("a"))).rejects.toMatchObject(refused.reason);
+  await store.set("a", { cookie: {} });
+  const [loaded, before] = [await store.get("a"), await lastIndex(db)];
+
+  await store.compareAndSet("a", "a", { ...loaded });
+  expect(await lastIndex(db)).toBe(before);
+  const logins = ["b", "c"].map((generation) => store.compareAndSet("a", "a", of(generation)));
+
+  expect(await Promise.allSettled(logins)).toMatchObject([{ status: "fulfilled" }, refused]);
+  await expect(store.compareAndSet("a", "a", { ...loaded })).rejects.toMatchObject(refused.reason);
+  await Promise.all([1, 2, 3].map((n) => store.compareAndSet("a", "b", { ...of("b"), n })));
+  expect(await store.get("a")).toMatchObject({ ...of("b"), n: expect.any(Number) as number });
+  await db.advance(25 * HOUR_MS);
+  expect(await store.length()).toBe(0);
+});
+
+test("a cookie with expires: false keeps its session, as express-session documents", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+
+  await store.set("a", { cookie: { expires: false, originalMaxAge: false } });
+
+  expect(await store.length()).toBe(1);
+});
+
+test("a loaded session does not show its id in a log, and a copy of it does not store the id", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+  await store.set("secret", { cookie: {} });
+  const loaded = await store.get("secret");
+
+  await store.set("copy", structuredClone(loaded) as object);
+
+  expect(inspect(loaded)).not.toContain("secret");
+  expect((await db.get("_sessions/default/copy")).value).not.toContain("quorate");
+});
+
+test("a session whose lifetime the cluster cannot tell is an error, and not a logout", async () => {
+  await using db = await testCluster();
+  // Format version 1 gives this answer for each key.
+  await db.put("_sessions/default/a", JSON.stringify({ cookie: { expires: true } }));
+
+  await expect(promisesOf(db).get("a")).rejects.toMatchObject({ code: "RAFT_FORMAT_VERSION" });
 });
 
 test("a cookie that has ended deletes its session, and one that ends in 1,000 years is stored", async () => {

@@ -4,9 +4,10 @@ import { randomBytes } from "node:crypto";
 import { Server } from "socket.io";
 import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
 import { expect, onTestFinished, test, vi } from "vitest";
+import type { KvValue } from "../../src/index.ts";
 import { socketIoAdapter } from "../../src/store/adapters/index.ts";
 import { testCluster } from "../../src/store/testing/index.ts";
-import { chats, untilEnd } from "./support.ts";
+import { chats, Gate, untilEnd } from "./support.ts";
 import type { Chat } from "./support.ts";
 
 async function setUp() {
@@ -49,9 +50,14 @@ test("store rule 186: the clients of other servers get the same data as those of
   a.io.emit("data", user, undefined, new Date(5), new Map([[1, 2]]), NaN, { z: 1, a: () => 1 });
   a.io.emit("bytes", bytes, { part: new Uint16Array([1, 2, 3]).subarray(1) }, new ArrayBuffer(2));
   a.io.emit("text", `\ufeff${"x".repeat(100)}`, "😀".repeat(100), 2 ** 53 - 1, -0.5);
+  a.io.emit(
+    "fields",
+    { constructor: 1, toJSON: 1, symbol: Symbol("a") },
+    Object.fromEntries(Array(70_000).fill(0).entries()),
+  );
   a.io.emit("end");
 
-  expect(await own).toHaveLength(3);
+  expect(await own).toHaveLength(4);
   expect(JSON.stringify(await other)).toBe(JSON.stringify(await own));
 });
 
@@ -104,20 +110,70 @@ test("store rule 186: a server that has missed packets emits gap, and goes on af
   await received;
 
   expect(gaps).toBe(1);
-  expect(warn.mock.calls.join()).toMatch(/has missed packets.*has failed: a bug/);
+  expect(warn.mock.calls.join()).toMatch(/missed packets.*has failed: a bug/);
 });
 
-test("store rule 186: a packet that cannot be sent reaches the own clients, and is logged", async () => {
+test("store rule 186: a packet that cannot be sent reaches the own clients, is logged, and is a gap for other servers", async () => {
   const { db, a, b } = await setUp();
   const warn = spyOnWarnings();
   const [own, other] = (await Promise.all([a.join(), b.join()])).map(untilEnd);
+  let gaps = 0;
+  b.io.of("/").adapter.on("gap", () => (gaps += 1));
 
   a.io.emit("huge", Buffer.alloc(7_000_000));
   await db.advance(100);
   a.io.emit("end");
 
-  expect([(await own)?.length, (await other)?.length]).toEqual([1, 0]);
+  expect([(await own)?.length, (await other)?.length, gaps]).toEqual([1, 0, 1]);
   expect(warn.mock.calls.join()).toContain("may have missed packets");
+});
+
+test("store rule 186: the beginning of one packet and the end of another one are not delivered as a packet", async () => {
+  const { db, a, b } = await setUp();
+  const received = untilEnd(await b.join());
+  const channel = db.channel("socket.io/default");
+  const events = await channel.subscribe();
+  const [parts, unseen] = [[] as KvValue[], a.io.of("/unseen")];
+  for (const fill of [1, 2]) unseen.emit("file", Buffer.alloc(200_000, fill));
+  for await (const event of events)
+    if (event.type === "message" && (event.data as { bytes: Uint8Array }).bytes.length > 1000)
+      if (parts.push(event.data) === 4) break;
+  const messages: unknown[] = [];
+  Object.assign(b.io.of("/unseen").adapter, { onMessage: (each: unknown) => messages.push(each) });
+
+  await Promise.all([0, 3].map((at) => channel.publish(parts[at] ?? null)));
+  a.io.emit("end");
+  await received;
+
+  expect(JSON.stringify(messages)).not.toContain("file");
+});
+
+test("store rule 186: a server that has clients before it gets packets emits gap", async () => {
+  const db = await testCluster();
+  onTestFinished(() => db.close());
+  spyOnWarnings();
+  const [gate, channel] = [new Gate(), db.channel("socket.io/default")];
+  const subscribe = () => gate.opened.then(() => channel.subscribe());
+  db.channel = () => ({ ...channel, subscribe }) as never;
+  const [{ io, join }] = (await chats([db])) as [Chat];
+  const received = untilEnd(await join());
+  io.of("/").adapter.on("gap", () => io.local.emit("end"));
+
+  gate.open();
+
+  expect(await received).toEqual([]);
+});
+
+test("a packet that a server sends after it has closed arrives, and does not make the others wait for that server", async () => {
+  const { b, c } = await setUp();
+  const received = untilEnd(await b.join());
+
+  // With cleanupEmptyChildNamespaces, the listeners of "disconnect" run after the adapter has closed.
+  await c.io.close();
+  c.io.emit("end");
+  await received;
+
+  expect(await b.io.of("/").adapter.serverCount()).toBe(2);
 });
 
 test("a server that closes is forgotten at once, and a namespace with a long name works", async () => {

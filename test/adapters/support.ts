@@ -87,6 +87,7 @@ export const SESSION_APPS = {
       session({ store, secret: SECRET, cookie, resave, saveUninitialized: false }),
     );
     app.get("/logout", (request, response) => request.session.destroy(() => response.end()));
+    app.get("/regenerate", (request, response) => request.session.regenerate(() => response.end()));
     app.get("/dump", (request, response) => response.send(Object.keys(copyOf(request.session))));
     app.use((request, response) => {
       void handle(request.url, request.session as Data, gate).then((text) => response.send(text));
@@ -102,6 +103,7 @@ export const SESSION_APPS = {
     await app.register(cookies);
     await app.register(fastifySession, { store, secret: SECRET, cookie, saveUninitialized: false });
     app.get("/logout", (request) => request.session.destroy().then(() => ""));
+    app.get("/regenerate", (request) => request.session.regenerate().then(() => ""));
     app.get("/dump", (request) => Object.keys(copyOf(request.session)));
     app.get("/*", (request) => handle(request.url, request.session as Data, gate));
     return await app.listen({ host: "127.0.0.1", port: 0 });

@@ -18,11 +18,11 @@ export const nameRule = must(
 export const ttlRule = integer(1, MAX_KEY_TTL_MS);
 
 /**
- * Returns the text itself if it is short and well-formed. Otherwise its SHA-256 follows its beginning, which keeps a namespace. That result is
+ * Returns the text itself if it is short and well-formed. Otherwise its SHA-256 follows its beginning. That result is
  * longer than all others, so no two texts share a key.
  */
 export function keyFor(given: unknown): string {
-  const text = String(given);
+  const text = textOf(given);
   if (text.length <= MAX_PLAIN_LENGTH && text.isWellFormed()) return text;
   const beginning = text.slice(0, MAX_PLAIN_LENGTH).toWellFormed().padEnd(MAX_PLAIN_LENGTH);
   // UTF-8 would make all lone surrogates equal.
@@ -32,4 +32,13 @@ export function keyFor(given: unknown): string {
 /** Rounds a lifetime up to whole milliseconds, and cuts it at 100 years. */
 export function ttlOf(lifetimeMs: number): number {
   return Math.min(Math.ceil(lifetimeMs), MAX_KEY_TTL_MS);
+}
+
+/** A key from the body of a request can be an object that has no text, such as `{ "toString": 1 }`. All of them share one key. */
+function textOf(given: unknown): string {
+  try {
+    return String(given);
+  } catch {
+    return "[object Object]";
+  }
 }

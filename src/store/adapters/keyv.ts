@@ -11,7 +11,7 @@ const MARGIN_MS = 50;
 
 /** Options for `keyvStore`. */
 export interface KeyvStoreOptions {
-  /** Keeps the entries of several services apart. The keys are `_keyv/NAME/KEY`. Default `"default"`. */
+  /** Keeps the entries of several services apart. The keys are `_keyv/NAME/NAMESPACE/KEY`. Default `"default"`. */
   readonly name?: string | undefined;
   /** Lifetime in milliseconds of an entry without one, because nothing is ever evicted. Default 86,400,000 (a day). */
   readonly ttlMs?: number | undefined;
@@ -51,13 +51,14 @@ export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvSto
   partsOf(db);
   checkOptions(options, { name: nameRule, ttlMs: ttlRule });
   const { name = "default", ttlMs = DAY_MS } = options;
-  const prefix = `_keyv/${name}/`;
-  const prefixOf = (namespace = ""): string => (namespace ? `${prefix}${namespace}:` : prefix);
+  // With `useKeyPrefix: false`, Keyv leaves the namespace to the store.
+  const prefixOf = (namespace = store.namespace ?? ""): string =>
+    `_keyv/${name}/${keyFor(namespace.replaceAll(/[%/]/g, encodeURIComponent))}/`;
   const store: KeyvStore = {
     // Keyv iterates only over the stores of a few databases.
     opts: { dialect: "etcd" },
     async get<Value>(key: string) {
-      return visible((await db.get(prefix + keyFor(key))).value)?.value as Value | undefined;
+      return visible((await db.get(prefixOf() + keyFor(key))).value)?.value as Value | undefined;
     },
     async set(given, value, ttl = 0) {
       if (ttl < 0) return void (await store.delete(given));
@@ -65,15 +66,16 @@ export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvSto
       const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
       const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;
       const entry: Entry = { value, key: key === given ? undefined : given, hiddenAt };
-      await db.put(prefix + key, entry, { ttlMs: lifetimeMs ?? ttlMs });
+      await db.put(prefixOf() + key, entry, { ttlMs: lifetimeMs ?? ttlMs });
     },
     async delete(key) {
-      const { previous } = await db.delete(prefix + keyFor(key), { previous: true });
+      const { previous } = await db.delete(prefixOf() + keyFor(key), { previous: true });
       return visible(previous?.value) !== undefined;
     },
-    clear: async () => void (await db.deletePrefix(prefixOf(store.namespace))),
+    clear: async () => void (await db.deletePrefix(prefixOf())),
     async *iterator<Value>(namespace?: string) {
-      for await (const { key, value } of db.scan({ prefix: prefixOf(namespace) })) {
+      const prefix = prefixOf(namespace);
+      for await (const { key, value } of db.scan({ prefix })) {
         const entry = visible(value);
         if (entry !== undefined)
           yield [entry.key ?? key.slice(prefix.length), entry.value as Awaited<Value>];

@@ -15,6 +15,9 @@ import { keyFor, nameRule, ttlOf } from "./keys.ts";
 /** Maximum number of blocked keys that a store remembers. */
 const MAX_BLOCKED = 10_000;
 
+/** The second step leaves the safe integers if the count has become negative, which undoes all steps. This needs no read and no retry. */
+const DECREMENT = [-1, -Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
+
 /** Options for `rateLimitStore`. */
 export interface RateLimitStoreOptions {
   /**
@@ -34,7 +37,7 @@ interface Hits {
 /** The methods that express-rate-limit calls. They reject like reads and writes. */
 export interface RateLimitStore {
   readonly prefix: string;
-  init(options: { readonly windowMs: number }): void;
+  init(options: { readonly windowMs: number; readonly limit?: unknown }): void;
   get(key: string): Promise<Hits | undefined>;
   increment(key: string): Promise<Hits>;
   /** Never creates a counter, and never makes one negative. */
@@ -66,41 +69,56 @@ export function rateLimitStore(
 ): RateLimitStore {
   throwIfInvalid(nameRule("the name of a rate limit", name));
   checkOptions(options, { limit: integer(0), timeoutMs: milliseconds });
-  const { limit = Infinity, timeoutMs = 1000 } = options;
+  const { timeoutMs = 1000 } = options;
   const { clock } = partsOf(db).calls.settings;
   const prefix = `_limits/${name}/`;
   const blocked = new Map<string, Blocked>();
-  let ttlMs = 60_000;
+  let [ttlMs, limit] = [60_000, options.limit ?? Infinity];
+  const hitIfBlocked = (key: string): Hits | undefined => {
+    const known = blocked.get(key);
+    if (known !== undefined && clock.now() < known.until)
+      return hitsOf(known.hits + (known.uncounted += 1), known.until - clock.now());
+    blocked.delete(key);
+    return undefined;
+  };
+  const hit = async (key: string): Promise<Hits> => {
+    const now = clock.now();
+    const { value, expiresInMs } = await db.increment(key, 1, { ttlMs, timeoutMs });
+    if (value === undefined)
+      throw new RaftError("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
+    if (value > limit && expiresInMs !== undefined && !blocked.has(key))
+      blocked.set(key, { hits: value, until: now + expiresInMs, uncounted: 0 });
+    if (blocked.size > MAX_BLOCKED) blocked.delete(blocked.keys().next().value as string);
+    return hitsOf(value, expiresInMs ?? ttlMs);
+  };
   return {
     prefix,
-    init: ({ windowMs }) => void (ttlMs = ttlOf(windowMs)),
+    init(limiter) {
+      ttlMs = ttlOf(limiter.windowMs);
+      // Below the limit of the limiter, requests would pass without being counted.
+      if (typeof limiter.limit === "number") limit = Math.max(limit, limiter.limit);
+    },
     async get(given) {
       const { value, expiresInMs = ttlMs } = await db.get(prefix + keyFor(given), { timeoutMs });
       return typeof value === "number" ? hitsOf(value, expiresInMs) : undefined;
     },
     async increment(given) {
       const key = prefix + keyFor(given);
-      const known = blocked.get(key);
-      if (known !== undefined && clock.now() < known.until)
-        return hitsOf(known.hits + (known.uncounted += 1), known.until - clock.now());
-      blocked.delete(key);
-      const now = clock.now();
-      const { value, expiresInMs } = await db.increment(key, 1, { ttlMs, timeoutMs });
-      if (value === undefined)
-        throw new RaftError("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
-      if (value > limit && expiresInMs !== undefined && !blocked.has(key))
-        blocked.set(key, { hits: value, until: now + expiresInMs, uncounted: 0 });
-      if (blocked.size > MAX_BLOCKED) blocked.delete(blocked.keys().next().value as string);
-      return hitsOf(value, expiresInMs ?? ttlMs);
+      try {
+        return hitIfBlocked(key) ?? (await hit(key));
+      } catch (error) {
+        // The last requests of a burst can time out, and must not pass because of that.
+        const hits = hitIfBlocked(key);
+        if (hits === undefined) throw error;
+        return hits;
+      }
     },
     async decrement(given) {
       const key = prefix + keyFor(given);
       const known = blocked.get(key);
       if (known !== undefined && known.uncounted > 0) return void (known.uncounted -= 1);
       blocked.delete(key);
-      // The second step leaves the safe integers if the count has become negative, which undoes all steps. This needs no read and no retry.
-      const steps = [-1, -Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
-      const then = steps.map((by) => ({ type: "increment", key, by }) as const);
+      const then = DECREMENT.map((by) => ({ type: "increment", key, by }) as const);
       await db.transaction({ then }, { timeoutMs });
     },
     async resetKey(given) {

@@ -1,8 +1,9 @@
 /** The store for express-session and @fastify/session. A request that changes nothing usually writes nothing, and no request undoes a logout. */
 
+import { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
-import { checkOptions, integer } from "../../raft/util/check-options.ts";
+import { checkOptions, integer, isObject } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
 import type { KvClient } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
@@ -26,9 +27,11 @@ type Callback<Value = void> = (error: unknown, value?: Value) => void;
 export interface SessionStore {
   get(id: string, callback: Callback<never>): void;
   set(id: string, session: object, callback?: Callback): void;
+  /** Like `set`, for @fastify/session 11.2. Fails with the code `ENOENT` if the stored session is missing or has another generation. */
+  compareAndSet(id: string, generation: string, session: object, callback?: Callback): void;
   touch(id: string, session: object, callback?: Callback): void;
   destroy(id: string, callback?: Callback): void;
-  /** This method and `length` read all sessions. */
+  /** Returns each session with its `id`. This method and `length` read all sessions. */
   all(callback: Callback<never[]>): void;
   length(callback: Callback<number>): void;
   clear(callback?: Callback): void;
@@ -54,6 +57,8 @@ export function sessionStore(db: KvClient, second?: object, third?: object): Ses
   const methods: SessionStore = {
     get: (id, callback) => answer(sessions.get(id) as Promise<never>, callback),
     set: (id, session, callback) => answer(sessions.set(id, session), callback),
+    compareAndSet: (id, generation, session, callback) =>
+      answer(sessions.compareAndSet(id, generation, session), callback),
     touch: (id, session, callback) => answer(sessions.touch(id, session), callback),
     destroy: (id, callback) => answer(sessions.destroy(id), callback),
     all: (callback) => answer(sessions.all() as Promise<never[]>, callback),
@@ -72,23 +77,29 @@ function answer<Value>(call: Promise<Value>, callback: Callback<Value> = () => u
 }
 
 interface Session {
-  cookie?: { expires?: Date | string | null; originalMaxAge?: number | null };
+  cookie?: { expires?: Date | string | false | null; originalMaxAge?: number | null };
   /** Both libraries copy this field to the session of the request. Nothing else tells a new session from one that has ended meanwhile. */
   quorate?: unknown;
+  __fastifySessionMetadata?: { generation?: string };
 }
 
-/** The state of a session when a request has loaded it. JSON leaves it out. */
+/** The state of a session when a request has loaded it. JSON leaves it out, and no log shows the id. */
 class Loaded {
-  readonly id: string;
+  readonly #id: string;
   /** `undefined` after a write. */
   #text: string | undefined;
   /** The end of the lifetime, by the clock of the client. */
   readonly endsAt: number;
 
   constructor(id: string, text: string, endsAt: number) {
-    this.id = id;
+    this.#id = id;
     this.#text = text;
     this.endsAt = endsAt;
+  }
+
+  /** A session can get the fields of another one after a login, or copies of them. */
+  static of({ quorate }: Session, id: string): Loaded | undefined {
+    return isObject(quorate) && #id in quorate && quorate.#id === id ? quorate : undefined;
   }
 
   /** Returns whether the session must be written. After that, it always must. */
@@ -121,8 +132,10 @@ class Sessions {
   }
 
   async get(id: string): Promise<Session | null> {
-    const { value, expiresInMs = 0 } = await this.#db.get(this.#prefix + keyFor(id));
+    const { value, expiresInMs } = await this.#db.get(this.#prefix + keyFor(id));
     if (typeof value !== "string") return null;
+    if (expiresInMs === undefined)
+      throw new RaftError("RAFT_FORMAT_VERSION", "sessions need quorate 0.3.0 on all members");
     const session = sessionIn(value, expiresInMs);
     session.quorate = new Loaded(id, value, this.#clock.now() + expiresInMs);
     return session;
@@ -130,7 +143,7 @@ class Sessions {
 
   async set(id: string, session: Session): Promise<void> {
     const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
-    const [loaded, ttlMs] = [loadedIn(session, id), this.#lifetimeOf(session)];
+    const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
     if (loaded === undefined) return void (await this.#db.put(key, value, { ttlMs }));
     if (!loaded.isChangedBy(value)) return await this.touch(id, session);
@@ -138,9 +151,23 @@ class Sessions {
     await this.#db.transaction({ when, then: [], else: [{ type: "put", key, value, ttlMs }] });
   }
 
+  async compareAndSet(id: string, generation: string, session: Session): Promise<void> {
+    const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
+    if (Loaded.of(session, id)?.isChangedBy(value) === false) {
+      checkGeneration((await this.#db.get(key)).value, id, generation);
+      return await this.touch(id, session);
+    }
+    const ttlMs = this.#lifetimeOf(session);
+    await this.#db.transaction(async (tx) => {
+      checkGeneration(await tx.get(key), id, generation);
+      if (ttlMs > 0) tx.put(key, value, { ttlMs });
+      else tx.delete(key);
+    });
+  }
+
   /** Never writes the data, which a slow request would bring back after a logout. */
   async touch(id: string, session: Session): Promise<void> {
-    const [loaded, ttlMs] = [loadedIn(session, id), this.#lifetimeOf(session)];
+    const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
     if (loaded !== undefined && !this.#isDue(loaded.endsAt - this.#clock.now(), ttlMs)) return;
     const key = this.#prefix + keyFor(id);
@@ -156,8 +183,11 @@ class Sessions {
 
   async all(): Promise<Session[]> {
     const sessions = [];
-    for await (const { value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix }))
-      sessions.push(sessionIn(value as string, expiresInMs));
+    for await (const { key, value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix }))
+      sessions.push({
+        ...sessionIn(value as string, expiresInMs),
+        id: key.slice(this.#prefix.length),
+      });
     return sessions;
   }
 
@@ -183,14 +213,19 @@ class Sessions {
   }
 
   #lifetimeOf({ cookie }: Session): number {
-    const restMs = new Date(cookie?.expires ?? NaN).getTime() - systemClock.wallTime();
+    // With `false`, a cookie of express-session has no end.
+    const restMs = new Date(cookie?.expires || NaN).getTime() - systemClock.wallTime();
     return Number.isNaN(restMs) ? this.#ttlMs : ttlOf(restMs);
   }
 }
 
-/** A session can get the fields of another one after a login. */
-function loadedIn({ quorate }: Session, id: string): Loaded | undefined {
-  return quorate instanceof Loaded && quorate.id === id ? quorate : undefined;
+/** The rule and the code are those of the README of @fastify/session. */
+function checkGeneration(text: unknown, id: string, expected: string): void {
+  if (typeof text === "string") {
+    const { __fastifySessionMetadata: metadata } = JSON.parse(text) as Session;
+    if ((metadata?.generation ?? id) === expected) return;
+  }
+  throw Object.assign(new Error("the session has ended, or was regenerated"), { code: "ENOENT" });
 }
 
 /** Stores only whether the cookie has an end, because each request moves it. The lifetime of the key says when it is. */
@@ -200,7 +235,7 @@ function textOf(session: Session): string {
   // express-session 1.19 computes this from two readings of the clock in each request, so it can lose a millisecond.
   const originalMaxAge = (ageMs && Math.round(ageMs / 100) * 100) || ageMs;
   const times = { expires: Boolean(cookie.expires), originalMaxAge, originalExpires: undefined };
-  return JSON.stringify({ ...session, cookie: { ...cookie, ...times } });
+  return JSON.stringify({ ...session, quorate: undefined, cookie: { ...cookie, ...times } });
 }
 
 function sessionIn(text: string, restMs: number): Session {

@@ -36,6 +36,8 @@ export interface SocketIoAdapterOptions {
 /** The parts of `ClusterAdapterWithHeartbeat` that this file uses. */
 interface ClusterAdapter {
   readonly uid: string;
+  /** The clients of this server. */
+  readonly sids: ReadonlyMap<string, unknown>;
   readonly nsp: { readonly name: string; readonly server: { readonly opts?: object } };
   init(): void;
   close(): void;
@@ -49,9 +51,13 @@ interface Part {
   readonly namespace: string;
   readonly from: string;
   readonly to?: string | undefined;
+  /** The number of the packet in its process, and the position of `bytes` in the packet. */
+  readonly serial: number;
   readonly start: number;
   readonly isLast: boolean;
   readonly bytes: Uint8Array;
+  /** Whether the process has failed to send an earlier part. */
+  readonly isAfterLoss: boolean;
 }
 
 /**
@@ -61,7 +67,7 @@ interface Part {
  * io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat));
  * ```
  *
- * A server delivers to its own clients at once, also without the cluster. If it has missed packets of other servers, the adapter of each
+ * A server delivers to its own clients at once, also without the cluster. If it may have missed packets of other servers, the adapter of each
  * namespace emits `"gap"`. The logger of `db` gets a warning then, and for packets that could not be sent. It has no connection state recovery.
  */
 export function socketIoAdapter<Adapter>(
@@ -76,6 +82,8 @@ export function socketIoAdapter<Adapter>(
   const hub = new Hub(db.channel(`socket.io/${options.name ?? "default"}`), parts);
   const Base = base as unknown as new (namespace: unknown, options: object) => ClusterAdapter;
   class QuorateAdapter extends Base {
+    #isClosed = false;
+
     constructor(namespace: ClusterAdapter["nsp"]) {
       if (Reflect.get(namespace.server.opts ?? {}, "connectionStateRecovery"))
         throwIfInvalid(["the adapter for socket.io does not support connectionStateRecovery"]);
@@ -88,13 +96,17 @@ export function socketIoAdapter<Adapter>(
 
     // oxlint-disable-next-line typescript/no-misused-promises -- socket.io awaits it.
     override async close(): Promise<void> {
+      this.#isClosed = false;
       super.close();
+      this.#isClosed = true;
       await hub.delete(this);
     }
 
     /** The base class waits for this before it serves its own clients, and ignores errors. */
     async doPublish(message: unknown): Promise<void> {
       hub.send(this, message);
+      // A listener of "disconnect" can run after `close`. Its packet makes the other servers count this one again, and wait for its answers.
+      if (this.#isClosed) await this.close();
     }
 
     async doPublishResponse(requester: string, response: unknown): Promise<void> {
@@ -111,10 +123,13 @@ class Hub {
   readonly #warn: (text: string, subject?: string) => void;
   /** By their namespace, each with the function that sends its first heartbeat. */
   readonly #adapters = new Map<string, Map<ClusterAdapter, () => void>>();
-  /** The bytes of incomplete packets, by their sender. */
-  readonly #incomplete = new Map<string, Uint8Array[]>();
+  /** The parts of incomplete packets, by their sender. */
+  readonly #incomplete = new Map<string, Part[]>();
   #subscription: AbortController | undefined;
   #isSubscribed = false;
+  #serial = 0;
+  /** Whether a part was lost that the other servers have not heard of. The next heartbeat tells them at the latest. */
+  #hasLoss = false;
   #lastSent: Promise<void> = Promise.resolve();
 
   constructor(channel: KvChannel<Part>, { calls, leases }: ClientParts) {
@@ -151,17 +166,16 @@ class Hub {
     };
     try {
       const [namespace, all] = [keyFor(nsp.name), encode(asSent(packet))];
+      const serial = (this.#serial += 1);
       for (let start = 0; start < all.length; start += PART_BYTES) {
         const bytes = all.subarray(start, start + PART_BYTES);
-        const part = {
-          namespace,
-          from,
-          to,
-          start,
-          isLast: start + PART_BYTES >= all.length,
-          bytes,
-        };
-        this.#lastSent = this.#channel.publish(part).catch(onError);
+        const [isLast, isAfterLoss] = [start + PART_BYTES >= all.length, this.#hasLoss];
+        this.#hasLoss = false;
+        const part = { namespace, from, to, serial, start, isLast, bytes, isAfterLoss };
+        this.#lastSent = this.#channel.publish(part).catch((error: unknown) => {
+          this.#hasLoss = true;
+          onError(error);
+        });
       }
     } catch (error) {
       onError(error);
@@ -177,9 +191,10 @@ class Hub {
         if (signal.aborted) return;
         this.#isSubscribed = true;
         for (const adapters of this.#adapters.values()) adapters.forEach((greet) => greet());
-        if (!isFirst) this.#onGap();
+        if (!isFirst || this.#all().some(({ sids }) => sids.size > 0))
+          this.#onGap("this server had no subscription");
         for await (const event of events)
-          if (event.type === "gap") this.#onGap();
+          if (event.type === "gap") this.#onGap("raise watchHistoryBytes");
           else this.#receive(event.data);
       } catch (error) {
         if (signal.aborted || closing.aborted) return;
@@ -188,15 +203,17 @@ class Hub {
     }
   }
 
-  #receive({ namespace, from, to, start, isLast, bytes }: Part): void {
+  #receive(part: Part): void {
+    const { namespace, from, to, serial, start, isLast } = part;
+    if (part.isAfterLoss) this.#onGap("a server could not send them");
     const receivers = [...(this.#adapters.get(namespace)?.keys() ?? [])].filter(({ uid }) =>
       to === undefined ? uid !== from : uid === to,
     );
-    const parts = (start > 0 && this.#incomplete.get(from)) || [];
+    const parts = this.#incomplete.get(from)?.filter((each) => each.serial === serial) ?? [];
     this.#incomplete.delete(from);
-    // The sender has warned about a part that is missing.
+    // The sender reports a part that is missing.
     if (receivers.length === 0 || parts.length * PART_BYTES !== start) return;
-    parts.push(bytes);
+    parts.push(part);
     if (!isLast) {
       if (this.#incomplete.set(from, parts).size > MAX_INCOMPLETE)
         this.#incomplete.delete(this.#incomplete.keys().next().value as string);
@@ -204,17 +221,19 @@ class Hub {
     }
     for (const adapter of receivers)
       this.#guarded(() => {
-        const packet = decode(Buffer.concat(parts));
+        const packet = decode(Buffer.concat(parts.map(({ bytes }) => bytes)));
         if (to === undefined) adapter.onMessage(packet);
         else adapter.onResponse(packet);
       });
   }
 
-  #onGap(): void {
-    this.#warn("socket.io has missed packets of other servers: raise watchHistoryBytes");
-    this.#incomplete.clear();
-    for (const adapters of this.#adapters.values())
-      for (const adapter of adapters.keys()) this.#guarded(() => adapter.emit("gap"));
+  #onGap(reason: string): void {
+    this.#warn(`socket.io may have missed packets of other servers: ${reason}`);
+    for (const adapter of this.#all()) this.#guarded(() => adapter.emit("gap"));
+  }
+
+  #all(): ClusterAdapter[] {
+    return [...this.#adapters.values()].flatMap((adapters) => [...adapters.keys()]);
   }
 
   /** One listener of the application must not end the subscription of all. */
@@ -229,12 +248,14 @@ class Hub {
 
 /** Converts data as socket.io does for its own clients. msgpackr would ignore `toJSON` of a plain object, and send the fields that it hides. */
 function asSent(item: unknown): unknown {
-  if (!isObject(item)) return typeof item === "function" ? undefined : item;
+  if (!isObject(item))
+    return typeof item === "function" || typeof item === "symbol" ? undefined : item;
   if (item instanceof ArrayBuffer) return new Uint8Array(item);
   if (ArrayBuffer.isView(item))
     return new Uint8Array(item.buffer, item.byteOffset, item.byteLength);
   const data: unknown = typeof item["toJSON"] === "function" ? item["toJSON"]() : item;
   if (Array.isArray(data)) return data.map(asSent);
   if (!isObject(data)) return data;
-  return Object.fromEntries(Object.entries(data).map(([name, part]) => [name, asSent(part)]));
+  // It arrives as an object. msgpackr fails on an object with more than 65,535 fields, or with the fields `constructor` and `toJSON`.
+  return new Map(Object.entries(data).map(([name, part]) => [name, asSent(part)]));
 }
