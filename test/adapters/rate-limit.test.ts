@@ -122,3 +122,15 @@ test("store rule 184: a limit of the store that is lower than that of the limite
 
   expect(statuses).toEqual([200, 200, 200, 200, 429]);
 });
+
+test("store rule 184: a store forgets the oldest of more than 10,000 blocked keys", async () => {
+  await using db = await testCluster();
+  const store = storeOn(db, { limit: 0 });
+  const written: string[] = [];
+  db.increment = async (key) => ({ value: written.push(key), expiresInMs: windowMs }) as never;
+  for (let n = 0; n <= 10_000; n += 1) await store.increment(`${n}`);
+
+  for (const key of ["1", "0"]) await store.increment(key);
+
+  expect(written.slice(10_001)).toEqual(["_limits/login/0"]);
+});

@@ -251,6 +251,31 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
     expect((await observe(() => db.get("k"))).asks).toBe(true);
   });
 
+  test("a key with a lifetime is not read from memory after a jump of the wall clocks has ended it", async () => {
+    const { db, writer, clock, warmUp } = await setUp();
+    await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
+    await warmUp(() => db.get("k"));
+
+    clock.wallStart += 120_000;
+    await warmUp(() => Promise.all([db.get("other"), writer.get("k")]));
+
+    expect((await clock.settle(writer.get("k"))).value).toBeUndefined();
+    expect((await clock.settle(db.get("k"))).value).toBeUndefined();
+  });
+
+  test("a lifetime that a jump of the wall clocks has shortened counts for a kept value", async () => {
+    const { db, writer, clock, warmUp, observe, board } = await setUp();
+    await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
+    clock.wallStart += 50_000;
+    await warmUp(() => Promise.all([db.get("none"), writer.put("other", 1)]));
+    await warmUp(() => db.get("none"));
+
+    expect((await clock.settle(db.get("k"))).expiresInMs).toBeLessThan(10_000);
+    expect((await observe(() => db.get("k"))).asks).toBe(false);
+    board.markTime(board.time + 20_000);
+    expect((await observe(() => db.get("k"))).asks).toBe(true);
+  });
+
   test("a write in a time without reads is not missed afterwards", async () => {
     const { db, writer, clock, warmUp } = await setUp();
     await warmUp(() => db.get("k"));
