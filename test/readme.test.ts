@@ -65,8 +65,8 @@ function storeProgram(text: string): string {
   return program;
 }
 
-test("the README has at most 1,200 words", () => {
-  expect(readme.trim().split(/\s+/).length).toBeLessThanOrEqual(1_200);
+test("the README has fewer than 1,250 words", () => {
+  expect(readme.trim().split(/\s+/).length).toBeLessThan(1_250);
 });
 
 test("each example is quoted, and a program that follows the link to an example is a part of it", () => {

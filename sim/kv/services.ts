@@ -24,10 +24,10 @@ import type { KvOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */
 const MAX_KEYS = 12;
-const QUIET_KEYS = 4;
+const QUIET_KEYS = ["a", "b", "c", "d"].map((name) => `_quiet/${name}`);
 
 /** Some boards are so small that keys share their marks. */
-const BOARD_WORDS = [9, 512, 512];
+const BOARD_WORDS = [10, 512, 512];
 
 const PORT_DELAY_US = 20;
 const FIRST_CLIENT = 1000;
@@ -117,7 +117,7 @@ export class Services {
     const isDeploying = isDeployed(this.#world.schedule, nowUs);
     if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
     else if (rng.chance(isDeploying ? 600_000 : 150_000)) this.#look(service, rng);
-    else if (rng.chance(200_000)) this.#useQuietKey(service, rng);
+    else if (rng.chance(200_000)) this.#useQuietKeys(service, rng);
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
@@ -130,11 +130,10 @@ export class Services {
     );
   }
 
-  /** Such a key is rarely written. So a member that was away can get its last change with a snapshot. */
-  #useQuietKey(service: Service, rng: Rng): void {
-    const key = `_quiet/${rng.between(1, QUIET_KEYS)}`;
-    if (rng.chance(100_000)) service.kv.put(key, 0).catch(() => undefined);
-    else this.#get(service, key);
+  /** These keys are rarely written. So a member that was away can get their last changes with a snapshot. */
+  #useQuietKeys(service: Service, rng: Rng): void {
+    if (rng.chance(200_000)) service.kv.put(rng.pick(QUIET_KEYS), 0).catch(() => undefined);
+    else for (const key of QUIET_KEYS) this.#get(service, key);
   }
 
   #get(service: Service, key: string): void {

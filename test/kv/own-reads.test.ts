@@ -101,7 +101,8 @@ async function setUp(
       await clock.advance(50);
     }
   };
-  return { world, cluster, clock, leader, id, db, writer, sent, board, observe, warmUp };
+  const lastTime = (): number => cluster.node(id).state.log.tail.at(-1)?.time ?? 0;
+  return { world, cluster, clock, leader, id, db, writer, sent, board, lastTime, observe, warmUp };
 }
 
 describe("store rule 150: a read with the default consistency goes to the own member", () => {
@@ -239,14 +240,14 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
   });
 
   test("a key with a lifetime is not read from memory after an entry with a later time", async () => {
-    const { db, writer, clock, warmUp, observe, board } = await setUp();
+    const { db, writer, clock, warmUp, observe, board, lastTime } = await setUp();
     await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
     await warmUp(() => db.get("k"));
     await clock.settle(writer.put("other", 1));
     expect((await observe(() => db.get("k"))).asks).toBe(false);
-    expect(board.time).toBeGreaterThan(0);
+    expect(board.spares(Infinity, lastTime())).toBe(false);
 
-    board.markTime(board.time + 60_000);
+    board.markTime({ index: 0, time: lastTime() + 60_000 }, false);
 
     expect((await observe(() => db.get("k"))).asks).toBe(true);
   });
@@ -264,7 +265,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
   });
 
   test("a lifetime that a jump of the wall clocks has shortened counts for a kept value", async () => {
-    const { db, writer, clock, warmUp, observe, board } = await setUp();
+    const { db, writer, clock, warmUp, observe, board, lastTime } = await setUp();
     await clock.settle(writer.put("k", "brief", { ttlMs: 60_000 }));
     clock.wallStart += 50_000;
     await warmUp(() => Promise.all([db.get("none"), writer.put("other", 1)]));
@@ -272,7 +273,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
 
     expect((await clock.settle(db.get("k"))).expiresInMs).toBeLessThan(10_000);
     expect((await observe(() => db.get("k"))).asks).toBe(false);
-    board.markTime(board.time + 20_000);
+    board.markTime({ index: 0, time: lastTime() + 20_000 }, false);
     expect((await observe(() => db.get("k"))).asks).toBe(true);
   });
 

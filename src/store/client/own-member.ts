@@ -93,7 +93,7 @@ export class OwnMember {
     if (!this.board.isUnchanged(slot, index)) return false;
     if (safeUntil === Infinity) return true;
     // The first check keeps the order of the log. The second one keeps the lifetime while the leader is late.
-    return this.board.time < safeUntil && now < askedAt + SHARE_OF_LIFETIME * expiresInMs;
+    return this.board.spares(index, safeUntil) && now < askedAt + SHARE_OF_LIFETIME * expiresInMs;
   }
 
   /** Returns the kept value of a key, which may be out of date. */

@@ -70,8 +70,6 @@ function mark(board: Board, entry: Entry): void {
   const command = decodeCommand(wrapped.payload, FORMAT_VERSION);
   // It can be valid all the same, because format version 1 is less strict.
   if (command === undefined) return board.markAll(entry.index);
-  // A stamp can move the end of each lifetime.
-  if (stampOf(wrapped.payload) !== undefined) return board.markAll(entry.index);
-  board.markTime(entry.time);
+  board.markTime(entry, stampOf(wrapped.payload) !== undefined);
   for (const key of keysWrittenBy(command)) board.mark(key, entry.index);
 }

@@ -8,7 +8,7 @@
  * An entry can also end a key without naming it, if its time is after the key's lifetime. So the member posts the latest time of its entries, too.
  */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { Entry, LogIndex } from "../../raft/core/types.ts";
 import type { StoredValue } from "./values.ts";
 
 /** One end of a channel between two threads, like a `MessagePort`. Messages arrive in order, and later than the call. */
@@ -49,7 +49,9 @@ const COMMITTED = 2;
 /** This counts as the mark of all keys. */
 const FLOOR = 3;
 const TIME = 4;
-const FIRST_MARK = 5;
+/** The last entry with a stamp. It can move the end of each lifetime. */
+const STAMP = 5;
+const FIRST_MARK = 6;
 
 /** The size of the memory for real members. Keys with the same hash share a mark, which only costs a read. */
 export const BOARD_BYTES: number = BigInt64Array.BYTES_PER_ELEMENT * (FIRST_MARK + 2 ** 17);
@@ -94,9 +96,9 @@ export class Board {
     return this.#load(slot) <= index && this.#load(FLOOR) <= index;
   }
 
-  /** The latest cluster time of the entries that have marks of their own. */
-  get time(): number {
-    return this.#load(TIME);
+  /** Returns whether no entry after `index` can end a key that is safe until this cluster time. */
+  spares(index: LogIndex, safeUntil: number): boolean {
+    return this.#load(TIME) < safeUntil && this.#load(STAMP) <= index;
   }
 
   // For the member.
@@ -109,8 +111,9 @@ export class Board {
     this.#raise(this.slotOf(key), index);
   }
 
-  markTime(time: number): void {
+  markTime({ index, time }: Pick<Entry, "index" | "time">, hasStamp: boolean): void {
     this.#raise(TIME, time);
+    if (hasStamp) this.#raise(STAMP, index);
   }
 
   markAll(index: LogIndex): void {
