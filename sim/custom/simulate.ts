@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import { RaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
-import { withDeployment } from "../schedule/deployment.ts";
+import { withCallsBetweenSteps, withDeployment } from "../schedule/deployment.ts";
 import { generate } from "../schedule/generate.ts";
 import { Rng } from "../util/random.ts";
 import { writeOutput } from "../util/writable.ts";
@@ -120,7 +120,9 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   // The user's model describes a single cluster.
   const faults = schedule.faults.filter(({ action }) => action.type !== "new-cluster");
   const own = { ...schedule, snapshot, faults };
-  return settings.deploys ? withDeployment(own) : own;
+  if (!settings.deploys) return own;
+  // A deployment does its harm without any fault, and faults often stop the calls that would show it.
+  return withCallsBetweenSteps(withDeployment(seed % 2 === 0 ? own : { ...own, faults: [] }));
 }
 
 /** Runs a schedule. Rejects with a `SimulationError` if it finds a violation. */

@@ -42,6 +42,22 @@ export function withSteadyCalls(schedule: Schedule): Schedule {
   return { ...schedule, operations: [...operations, ...added] };
 }
 
+/** Repeats operations shortly before each step of a deployment, so that each leader gets some. */
+export function withCallsBetweenSteps(schedule: Schedule): Schedule {
+  const { nodes, faults, operations } = schedule;
+  const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
+  const times = faults
+    .slice(-3 * nodes)
+    .flatMap(({ when }) => (when.type === "at" ? [when.atMs - 100, when.atMs - 50] : []));
+  const added = times.flatMap((atMs, at) => {
+    const operation = operations[at % operations.length];
+    return operation === undefined
+      ? []
+      : { ...operation, id: firstId + at, atMs: Math.max(0, atMs) };
+  });
+  return { ...schedule, operations: [...operations, ...added] };
+}
+
 /** Returns whether a member that starts at this time gets the new machines. */
 export function isDeployed({ deployAtMs = Infinity }: Schedule, nowUs: number): boolean {
   return nowUs >= 1000 * deployAtMs;

@@ -65,7 +65,7 @@ test("store rule 170: commands, invariants and dead letters of a simulation have
       },
     },
   });
-  const seen = new Set<unknown>();
+  let seen: unknown;
 
   await simulate({
     ...SHORT,
@@ -74,11 +74,11 @@ test("store rule 170: commands, invariants and dead letters of a simulation have
     jobs: { late: (job) => job.deadLetter("late") },
     workload: ({ db }) => db.use(diary).note(new Date(5)),
     atEnd({ tables, deadLetters }) {
-      seen.add(tables(diary).days.get("true") instanceof Date).add(deadLetters[0]?.data);
+      seen = [tables(diary).days.get("true") instanceof Date, deadLetters[0]?.data];
     },
   });
 
-  expect([...seen]).toEqual([true, new Date(5)]);
+  expect(seen).toEqual([true, new Date(5)]);
 });
 
 test("a check in a query before a write in a command is found, and the error shows the calls and how to replay them", async () => {
@@ -174,8 +174,8 @@ function deploymentOf(version?: number): SimulateStoreOptions {
   let highest = 0;
   return {
     ...SHORT,
-    durationMs: 2000,
-    profile: "calm",
+    durationMs: 4000,
+    runs: 20,
     machines: [oldBilling()],
     deploy: [newBilling(version)],
     workload: ({ db }) => db.use(oldBilling()).add(1),
@@ -189,6 +189,8 @@ function deploymentOf(version?: number): SimulateStoreOptions {
 }
 
 test("simulate with deploy finds a deployment that loses writes, and passes it with a version", async () => {
-  expect((await violationOf(deploymentOf())).message).toContain("the total has fallen");
-  await simulate(deploymentOf(1));
+  const { message, seed } = await violationOf(deploymentOf());
+
+  expect(message).toContain("the total has fallen");
+  await simulate({ ...deploymentOf(1), seed, runs: 1 });
 });

@@ -49,6 +49,7 @@ test("all safe calls and a transaction with a guard key take effect once if each
     ],
   });
   expect(guarded["status"]).toBe("conflict");
+  expect(await twice("keys/expire", { key: "guard", ttlMs: 5000 })).toMatchObject({ status: "ok" });
   const worker = { lease, request: 3 };
   await twice("workers/start", { ...worker, queue: "q", concurrency: 5 });
   expect((await twice("workers/jobs", worker))["jobs"]).toMatchObject([{ claim: 1, attempt: 1 }]);

@@ -202,16 +202,18 @@ describe("refused handshakes", () => {
   test("a peer whose identity has additional fields is accepted, because it may be newer", async () => {
     const node = await TestNode.start("n1");
     const socket = RawSocket.dial(node);
-    socket.sendJson([...HELLO, "3", "a new field"]);
+    socket.sendJson([...HELLO, "3", "shop=2", "a new field"]);
     expect(JSON.parse(await socket.frames.until())).toContain("welcome");
-    expect(node.admissions.items).toEqual([{ ...PEER, revision: 3 }]);
+    expect(node.admissions.items).toEqual([{ ...PEER, revision: 3, label: "shop=2" }]);
 
     const address = await listenAsN9((dialled) => {
-      void dialled.frames.until().then(() => dialled.sendJson([...WELCOME, "3", "a new field"]));
+      void dialled.frames
+        .until()
+        .then(() => dialled.sendJson([...WELCOME, "3", "shop=2", "a new field"]));
     });
     node.join({ name: "n9", address });
     await node.admissions.until(() => node.admissions.items.length === 2);
-    expect(node.admissions.items[1]).toEqual({ ...PEER, revision: 3 });
+    expect(node.admissions.items[1]).toEqual({ ...PEER, revision: 3, label: "shop=2" });
   });
 
   test("a member refuses a peer that answers with another name than expected", async () => {

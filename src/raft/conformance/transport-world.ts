@@ -81,6 +81,7 @@ export class Node {
       address,
       formatVersion: 7,
       revision: 5,
+      label: "shop=2",
       stateMachine: "counter",
     };
   }

@@ -85,6 +85,8 @@ export class TestMembers {
     await this.#elect();
     await this.#start(node.id, disk);
     await this.#elect();
+    // The leader looks at the versions of the new member only after time has passed.
+    await this.#elect();
   }
 
   /** Lets time pass at once. The followers do not take part, so they start no election. Only the leader's clock counts for cluster time. */

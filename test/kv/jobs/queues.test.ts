@@ -446,8 +446,8 @@ test("queues and topics refuse invalid names, options and data before they send 
   expect(() => client.queue("a\0b")).toThrow("the name of a queue must be");
   expect(() => client.topic("")).toThrow("the name of a topic must be");
   const queue = client.queue("q");
-  const date = queue.enqueue({ at: new Date(0) });
-  await expect(date).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
+  const map = queue.enqueue({ at: new Map() });
+  await expect(map).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
   await expect(queue.enqueue("x".repeat(16_384))).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
   await expect(queue.enqueue({}, { delay: 1 } as object)).rejects.toThrow("delay is not an option");
   await expect(queue.configure({ maxRunning: 0 })).rejects.toThrow("from 1 to 10000, not 0");

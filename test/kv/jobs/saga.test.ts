@@ -312,7 +312,7 @@ test("store rule 69 and store rule 70: a step can fail for good, and the saga sa
 });
 
 test.each([
-  ["is not plain data", { at: new Date(0) }],
+  ["is not plain data", { at: new Map() }],
   ["is too large", "x".repeat(20_000)],
   ["leaves no room for the next steps", "x".repeat(16_320)],
 ])("store rule 64: a step has succeeded even if its result %s", async (_, result) => {
@@ -326,14 +326,14 @@ test.each([
 
 test("store rule 64: a step that reads a result that could not be recorded fails, in all attempts", async () => {
   const { clock, events } = await start();
-  const date = step("date", { run: () => ({ at: new Date(0) }) });
-  world.work(saga([date, step("next", { run: (_, { results }) => results["date"] })]));
+  const map = step("map", { run: () => ({ at: new Map() }) });
+  world.work(saga([map, step("next", { run: (_, { results }) => results["map"] })]));
   await world.enqueue("a");
   await clock.advance(1_000);
-  const reason = `the step "date" has no result: the result.at must be plain data (JSON, bytes or a Date), not 1970-01-01T00:00:00.000Z`;
+  const reason = `the step "map" has no result: the result.at must be plain data (JSON, bytes or a Date), not Map(0) {}`;
   expect(events).toContain(`failed a 1 ${reason}`);
   expect(events).toContain(`failed a 2 ${reason}`);
-  expect(steps).toEqual(["date", "next", "next", "undo next", "undo date"]);
+  expect(steps).toEqual(["map", "next", "next", "undo next", "undo map"]);
 });
 
 test.each([

@@ -18,6 +18,7 @@ import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
 import type { QueueSettings } from "../../../src/store/protocol/jobs.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
+import { markOf } from "../../../sim/kv/tally.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;
@@ -74,6 +75,7 @@ function effectsOf(id: string): readonly TransactionOperation[] {
   return [
     { type: "increment", key: counterOf(id), by: 1 },
     { type: "append", key: orderOf("x"), value: `${id};` },
+    { type: "increment", key: markOf(id), by: 1 },
   ];
 }
 
@@ -103,6 +105,13 @@ test("a job that has not ended at rest violates L13", () => {
   enqueue("a");
   rest();
   expect(properties).toEqual(["L13"]);
+});
+
+test("a job that was done without its command violates S36", () => {
+  enqueue("b");
+  startWorker()(1, ...effectsOf("b").slice(0, -1));
+  rest();
+  expect(properties).toEqual(["S36"]);
 });
 
 test("a job that was done twice or has disappeared violates S36", () => {
