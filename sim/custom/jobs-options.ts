@@ -16,7 +16,10 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
 > {
   /** The machines that the members run. While a command runs, `Date` and `Math.random` depend only on the seed. */
   readonly machines?: readonly Machine[] | undefined;
-  /** The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. */
+  /**
+   * The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. Runs
+   * with an odd seed leave out the faults of the `profile`, because those often stop the calls that would show the harm.
+   */
   readonly deploy?: readonly Machine[] | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `saga`. Use the same code as in production, but replace

@@ -45,6 +45,7 @@ export function windowOf(
 ): Schedule {
   return {
     ...schedule,
+    ...deployedAt(schedule, (ms) => Math.max(0, ms - fromMs) + leadMs),
     durationMs: untilMs - fromMs + leadMs,
     operations: schedule.operations
       .filter(({ atMs }) => atMs >= fromMs && atMs < untilMs)
@@ -55,6 +56,11 @@ export function windowOf(
       return when === undefined ? [] : [{ ...begun, when }];
     }),
   };
+}
+
+/** A deployment must move together with its restarts. */
+function deployedAt({ deployAtMs }: Schedule, move: (ms: number) => number): Partial<Schedule> {
+  return deployAtMs === undefined ? {} : { deployAtMs: move(deployAtMs) };
 }
 
 function shifted(when: When, fromMs: number, untilMs: number, leadMs: number): When | undefined {
@@ -87,6 +93,7 @@ export function compressed(schedule: Schedule, factor: number): Schedule {
   const scale = (ms: number): number => Math.floor(ms * factor);
   return {
     ...schedule,
+    ...deployedAt(schedule, scale),
     operations: schedule.operations.map((each) => ({ ...each, atMs: scale(each.atMs) })),
     faults: schedule.faults.map((fault) => {
       const { when } = fault;

@@ -80,7 +80,7 @@ test("store rule 186: packets of all sizes around that of a part arrive in order
   expect(all.map(([, bytes], n) => sent[n]?.equals(bytes as Buffer))).toEqual(sent.map(() => true));
 });
 
-test("store rule 186: requests get the answers of all servers", async () => {
+test("store rule 186: a request gets the answers of all servers, and no other server gets them", async () => {
   const { a, b, c } = await setUp();
   const sockets = await Promise.all([a.join(), b.join(), c.join()]);
   for (const [n, socket] of sockets.entries())
@@ -88,12 +88,14 @@ test("store rule 186: requests get the answers of all servers", async () => {
   for (const [n, { io }] of [b, c].entries())
     io.on("load", (by: number, answer: (value: unknown) => void) => answer(by + n));
 
+  const ofOther = vi.spyOn(b.io.of("/").adapter as ClusterAdapterWithHeartbeat, "onResponse");
   a.io.in(sockets[1]?.id ?? "").socketsJoin("late");
 
   expect(new Set(await a.io.timeout(30_000).emitWithAck("ask"))).toEqual(new Set([0, 1, 2]));
   expect(new Set(await a.io.serverSideEmitWithAck("load", 10))).toEqual(new Set([10, 11]));
   expect(await c.io.fetchSockets()).toHaveLength(3);
   expect(await c.io.in("late").fetchSockets()).toMatchObject([{ id: sockets[1]?.id }]);
+  expect(ofOther).not.toHaveBeenCalled();
 });
 
 test("store rule 186: a server that has missed packets emits gap, and goes on after a listener has thrown", async () => {

@@ -192,5 +192,5 @@ test("simulate with deploy finds a deployment that loses writes, and passes it w
   const { message, seed } = await violationOf(deploymentOf());
 
   expect(message).toContain("the total has fallen");
-  await simulate({ ...deploymentOf(1), seed, runs: 1 });
+  await simulate({ ...deploymentOf(1), seed, runs: 2 });
 });

@@ -172,12 +172,13 @@ test("store rule 115: after a flush has failed to move its staged changes, no la
   const flush = all.durable?.flush(1);
   tables.left.set("a", 2);
   const outcomes = await Promise.allSettled([flush, all.memory?.spill()]);
+  outcomes.push(...(await Promise.allSettled([all.durable?.flush(2)])));
   await all.durable?.close();
 
   disk.onStep = () => undefined;
   const next = Member.on(disk);
   expect([await next.all.durable?.open("log"), next.tables.left.get("a")]).toEqual([1, 1]);
-  expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+  expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected", "rejected"]);
 });
 
 test("store rule 115: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {

@@ -106,16 +106,15 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #number = 0;
   /** The generation that is being read. After a restore it is newer than that in `#meta`, until the next flush. */
   #generation = 0;
-  /** The last flush. If it has failed, the stage may still count as complete, so no change may be staged or restored. */
+  /** The last flush, and the removal of other generations. They never reject. */
   #flushing: Promise<void> = Promise.resolve();
-  /** The removal of other generations. It never rejects. */
   #clearing: Promise<void> = Promise.resolve();
   /** Set when damaged data was read. */
   #damage: RaftError | undefined;
   /** Whether `records` or a snapshot has passed over damage, and whether the next snapshot may do so. */
   #hasPassedDamage = false;
   #skipsDamage = false;
-  /** The last batch. After a failed one, all later ones fail, too. */
+  /** The last batch. After a failed batch or flush, all later ones fail, too. */
   #writing: Promise<void> = Promise.resolve();
 
   constructor(store: TableStore, clock: Clock, maxChangedBytes: number) {
@@ -187,7 +186,13 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   flush(index: LogIndex): Promise<void> {
-    return (this.#flushing = this.#flush(index));
+    const flush = this.#flush(index);
+    this.#flushing = flush.catch(() => {
+      // The stage may still count as complete, so no later change may join it.
+      this.#writing = this.#writing.then(() => flush);
+      this.#writing.catch(() => undefined);
+    });
+    return flush;
   }
 
   snapshot(): AsyncIterable<Uint8Array> {
@@ -245,7 +250,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   async close(): Promise<void> {
-    await this.#flushing.catch(() => undefined);
+    await this.#flushing;
     await this.#writing.catch(() => undefined);
     if (this.#damage !== undefined) await this.#markDamage();
     await this.#store.close();
