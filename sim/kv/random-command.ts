@@ -146,6 +146,11 @@ export function oneTimeCode(rng: Rng, id: number): KvCommand {
   return { type: "put", key: `${PREFIX}code${id}`, value: 1, ttlMs };
 }
 
+/** Other keys can get a longer lifetime without a new write, from `expire` or `keepTtl`. */
+export function isOneTimeCode(command: KvCommand): command is KvCommand<"put"> {
+  return command.type === "put" && command.key.startsWith(`${PREFIX}code`);
+}
+
 function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
   const key = randomKey(rng);
   const value = rng.pick(VALUES);
