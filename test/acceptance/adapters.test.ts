@@ -78,7 +78,7 @@ test.each(["express-session", "@fastify/session"] as const)(
     gate.open();
     await slow;
 
-    expect(await Promise.all(apps.map(ask))).toEqual(apps.map(() => "nobody 0"));
+    expect(await Promise.all(apps.map(ask))).toEqual(apps.map(() => "guest 0"));
   },
 );
 

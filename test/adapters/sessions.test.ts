@@ -20,7 +20,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     expect([await ask(`${b}/visit`), await ask(`${a}/visit`)]).toEqual(["ann 1", "ann 2"]);
     expect(await ask(`${b}/dump`)).toMatch(/^\["cookie",("__fastify\w+",)?"user","visits"\]$/);
     await ask(`${b}/logout`);
-    expect([await ask(a), (await db.range()).entries]).toEqual(["nobody 0", []]);
+    expect([await ask(a), (await db.range()).entries]).toEqual(["guest 0", []]);
   });
 
   test.each(["/slow", "/slow-visit"])("a logout during %s stays a logout", async (path) => {
@@ -36,7 +36,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     gate.open();
 
     expect(await slow).toMatch(/^ann/);
-    expect([await ask(a), (await db.range()).entries]).toEqual(["nobody 0", []]);
+    expect([await ask(a), (await db.range()).entries]).toEqual(["guest 0", []]);
   });
 
   test("a slow request does not bring back a session that was regenerated", async () => {
@@ -50,7 +50,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     await ask(`${app}/regenerate`);
     gate.open();
 
-    expect([await slow, await ask(app)]).toEqual(["ann 1", "nobody 0"]);
+    expect([await slow, await ask(app)]).toEqual(["ann 1", "guest 0"]);
   });
 
   test("a slow request that only reads does not undo the change of another one", async () => {
@@ -81,7 +81,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     }
 
     await db.advance(HOUR_MS + 1000);
-    expect(await ask(app)).toBe("nobody 0");
+    expect(await ask(app)).toBe("guest 0");
   });
 });
 

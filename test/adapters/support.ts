@@ -76,7 +76,7 @@ async function handle(url: string, data: Data, gate: Gate): Promise<string> {
   }
   if (url.includes("login")) data.user = "ann";
   if (url.includes("visit")) data.visits = (data.visits ?? 0) + 1;
-  return `${data.user ?? "nobody"} ${data.visits ?? 0}`;
+  return `${data.user ?? "guest"} ${data.visits ?? 0}`;
 }
 
 /** Each returns the URL of an application with sessions of an hour. Only the first one does not save each request. */
