@@ -129,6 +129,8 @@ export class ClientLeases {
 
   /** Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. */
   async own(scope: Scope): Promise<ClientLease> {
+    const { clock, timeoutMs } = this.settings;
+    const deadline = scope.timeoutMs === undefined ? clock.now() + timeoutMs : Infinity;
     for (;;) {
       if (this.#own?.isReusable() === true) return this.#own;
       this.#opening ??= this.#open();
@@ -136,7 +138,7 @@ export class ClientLeases {
         return await scope.race(this.#opening);
       } catch (error) {
         // An earlier call may have started the request. Then this call can still have time.
-        const hasTime = scope.timeoutMs !== undefined && !scope.hasEnded;
+        const hasTime = clock.now() < deadline && !scope.hasEnded;
         if (!hasTime || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
       }
     }

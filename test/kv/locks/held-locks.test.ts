@@ -101,6 +101,21 @@ test("an acquire that times out because no member answers says so", async () => 
   );
 });
 
+test("an acquire does not time out together with an earlier one that has asked for the lease", async () => {
+  const setup = start();
+  give(setup, "grant-lease", "lost");
+  const first = setup.a
+    .lock("first")
+    .acquire()
+    .catch((error: unknown) => error);
+  await setup.clock.advance(9990);
+
+  const second = await soon(setup, setup.a.lock("second").acquire(), 100);
+
+  expect(await first).toMatchObject({ code: "RAFT_TIMEOUT" });
+  expect(tokenOf(second)).toBeGreaterThan(0);
+});
+
 test("store rule 20: the release of a failed acquire is repeated until the members answer", async () => {
   const setup = start();
   const { members, a, b } = setup;
