@@ -94,7 +94,7 @@ export class BatchReport {
     this.#runs = runs;
     this.#workers = workers;
     this.#excused = [
-      ...(guided ? STATES : []),
+      ...(guided || profile === "stopwatch" ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
       ...STATES.filter((state) => PROFILES_OF_STATE[state]?.includes(profile) === false),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),

@@ -51,6 +51,8 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly network: ClientNetwork;
   /** Returns the member that runs on a node, for calls that need no connection. */
   readonly nodeAt: (slot: number) => RaftNode | undefined;
+  /** Returns what the checks know about the present cluster. */
+  readonly ghost: () => Ghost;
   readonly onInvoke: (operation: Operation) => void;
   readonly onReturn: (operation: Operation) => void;
 }

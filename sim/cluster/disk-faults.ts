@@ -14,6 +14,7 @@ const DISK_ACTIONS = [
   "read-fail",
   "guard-fail",
   "disk-full",
+  "quota",
   "bit-rot",
   "damage",
   "lose-batch",
@@ -49,6 +50,9 @@ export function applyToDisk(
     case "disk-full":
       device.fillUntil(world.scheduler.nowUs + action.forMs * 1000);
       return { nodes };
+    case "quota":
+      device.level = action.level;
+      return { nodes, end: () => (device.level = "ok") };
     case "disk-fail":
       device.failNext({ code: action.code, batch: action.isApplied ? "kept" : "lost" });
       return { nodes };

@@ -9,6 +9,7 @@
 
 import { membersOf } from "../../src/raft/core/membership.ts";
 import type { RaftState } from "../../src/raft/core/state.ts";
+import { measuresDisks, shrinks } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
@@ -26,6 +27,8 @@ const TRANSFER_ATTEMPTS = 3;
  * one by one, with a disk write and a round trip each.
  */
 const ENTRY_WITHIN_US = 10_000;
+/** A leader believes for so long that the disk of a member is full, if that member has stopped. */
+const REPORT_LIFE_US = 6_000_000;
 /** Time limit for the calls of the safety phase: all of them have ended by then. */
 const LAST_CALLS_MS = 10_000;
 
@@ -73,15 +76,18 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
   if (safety.violation !== undefined) return;
 
+  if (measuresDisks(schedule)) await scheduler.run(scheduler.nowUs + REPORT_LIFE_US);
   const callsMs = (CALLS_WITHIN * timeoutUs) / 1000;
   const finishMs = Math.max(callsMs, workload.finishMs ?? 0);
   const calls = [...workload.callByAll(callsMs), ...(workload.finish?.(finishMs) ?? [])];
   const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
-  // A write that was sent in a session of a replaced cluster has no certain outcome.
+  // A write that was sent in a session that the cluster does not know has no certain outcome.
+  const losesSessions = shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
   const isExcused = (error: string | undefined): boolean =>
-    safety.isReplaced && error === "RAFT_SESSION_EXPIRED";
+    ((safety.isReplaced || losesSessions) && error === "RAFT_SESSION_EXPIRED") ||
+    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
   const failed = calls.find(({ outcome, error }) => outcome !== "ok" && !isExcused(error));
   if (failed !== undefined) {
     const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;

@@ -12,11 +12,13 @@ export interface StorageObserver {
   readonly onRead: (from: LogIndex, isThere: boolean) => void;
   /** Called before the node is notified that a write has failed. */
   readonly onFailed: () => void;
+  /** Takes the place of the measurements of a real disk. */
+  readonly measure: () => Storage["diskUsage"];
 }
 
 export function observedStorage(
   storage: Storage,
-  { onSwitch, onRead, onFailed }: StorageObserver,
+  { onSwitch, onRead, onFailed, measure }: StorageObserver,
 ): Storage {
   const staged = new Map<string, Uint8Array[]>();
   const observed = (writing: Promise<void>): Promise<void> =>
@@ -25,6 +27,9 @@ export function observedStorage(
       throw error;
     });
   return {
+    get diskUsage() {
+      return measure();
+    },
     open: (identity) => storage.open(identity),
     write(write) {
       const { snapshot } = write;

@@ -6,6 +6,8 @@
  */
 
 import { UNNAMED } from "../../src/raft/interfaces/state-machine.ts";
+import { USAGE } from "../disk/device.ts";
+import { measuresDisks } from "../schedule/limits.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { idOf as memberId } from "../../src/raft/node/members/members.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
@@ -251,7 +253,9 @@ export class SimProcess {
     const { actor } = incarnation;
     const storage = (): Storage => {
       const { segmentBytes } = schedule.disk;
+      const isMeasured = measuresDisks(schedule);
       const events = {
+        measure: () => (isMeasured ? USAGE[this.disk.device.level] : undefined),
         onSwitch: (meta: SnapshotMeta, chunks: readonly Uint8Array[]) =>
           this.#onSwitch(incarnation, meta, chunks),
         onRead: (from: LogIndex, isThere: boolean) => incarnation.observer?.onRead(from, isThere),
@@ -350,7 +354,9 @@ export class SimProcess {
       onRestore: () => {
         const applying = incarnation.node?.state.applying ?? 0;
         return (chunks, index = applying) => {
-          if (incarnation.actor.isAlive) hooks.onSnapshot(this, "restored", index, chunks);
+          // A repair restores a state outside of the log, so its index is unknown here.
+          if (incarnation.actor.isAlive && index > 0)
+            hooks.onSnapshot(this, "restored", index, chunks);
         };
       },
     };

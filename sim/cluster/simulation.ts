@@ -98,6 +98,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
         const process = this.processes[slot];
         return process?.isForeign === false ? process.node : undefined;
       },
+      ghost: () => this.safety.ghost,
       onInvoke: (operation) => this.safety.onInvoke(operation),
       onReturn: (operation) => this.safety.onReturn(operation),
     });

@@ -1,6 +1,7 @@
 /** The base of all wrappers of a state machine. */
 
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { whenDiskIsFull } from "../../src/raft/interfaces/state-machine.ts";
 
 /** Returns a state machine that passes everything on to `machine`. A wrapper replaces some of its properties. */
 export function wrapped<Result, Query, Answer>(
@@ -17,6 +18,7 @@ export function wrapped<Result, Query, Answer>(
     checkCommand: (payload) => machine.checkCommand?.(payload),
     query: (...asked) => machine.query(...asked),
     stamper: machine.stamper?.bind(machine),
+    whenDiskIsFull: (payload) => whenDiskIsFull(machine, payload),
     records: machine.records?.bind(machine),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),

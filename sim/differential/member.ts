@@ -9,6 +9,7 @@ import { encode } from "../../src/raft/codec/msgpack.ts";
 import type { LogIndex } from "../../src/raft/core/types.ts";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { BOUNDS } from "../../src/raft/util/bounds.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import { LevelTableStore } from "../../src/raft/tables/level.ts";
@@ -121,7 +122,10 @@ function machineFor({ folder, maxChangedBytes }: Task): StateMachine {
   const tables =
     maxChangedBytes === undefined
       ? memoryTables()
-      : durableTables(new LevelTableStore(folder), systemClock, maxChangedBytes);
+      : durableTables(new LevelTableStore(folder), systemClock, {
+          ...BOUNDS,
+          changedBytes: maxChangedBytes,
+        });
   return kvStore({ ...SESSION_LIMITS, tables }).stateMachine;
 }
 

@@ -5,6 +5,7 @@
  */
 
 import { messageOf } from "../../src/raft/errors.ts";
+import type { DiskUsage, SpaceLevel } from "../../src/raft/interfaces/storage.ts";
 import type { DurableChange } from "./durable-state.ts";
 import type { Rng } from "../util/random.ts";
 import type { State } from "../engine/recorder.ts";
@@ -30,6 +31,16 @@ export interface DiskFailure {
 }
 
 const FULL: DiskFailure = { code: "ENOSPC", batch: "lost" };
+
+const MIB = 2 ** 20;
+
+/** The measurements of a disk at each level. */
+export const USAGE: Readonly<Record<SpaceLevel, DiskUsage>> = {
+  ok: { usedBytes: MIB, freeBytes: 1000 * MIB, reserveBytes: 4 * MIB, roomBytes: 400 * MIB },
+  low: { usedBytes: MIB, freeBytes: 5 * MIB, reserveBytes: 4 * MIB, roomBytes: MIB / 8 },
+  full: { usedBytes: MIB, freeBytes: 3 * MIB, reserveBytes: 4 * MIB, roomBytes: -MIB },
+  exhausted: { usedBytes: MIB, freeBytes: MIB / 2, reserveBytes: 4 * MIB, roomBytes: -3.5 * MIB },
+};
 
 /** Maximum duration of a sync on a healed disk. */
 const CALM_SYNC_US = 3000;
@@ -65,6 +76,8 @@ export class Device {
   slowness = 1;
   /** No operation completes before this time, in microseconds. */
   stalledUntilUs = 0;
+  /** The room that the storage measures. */
+  level: SpaceLevel = "ok";
   readonly rng: Rng;
   readonly hooks: DiskHooks;
   readonly #scheduler: Scheduler;
@@ -119,6 +132,7 @@ export class Device {
     this.#fullUntilUs = 0;
     this.slowness = 1;
     this.stalledUntilUs = 0;
+    this.level = "ok";
     this.#completeSoon();
   }
 

@@ -9,11 +9,13 @@ import { memoryTables } from "../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
+import { limitsOf } from "../schedule/limits.ts";
 import { KvChecks } from "./checks.ts";
 import { NOTES } from "./hostile-program.ts";
 import { ledgerOptions } from "./ledger.ts";
 import { withDeliveries } from "./claim-checks.ts";
 import type { KvOperation } from "./operation.ts";
+import { shop } from "./tours/machine.ts";
 import { steadyClocksOf } from "./wall-clocks.ts";
 import { KvWorkload } from "./workload.ts";
 import { tally } from "./tally.ts";
@@ -29,18 +31,18 @@ export function kvApplicationOf(
 ): Application<KvOperation> {
   return {
     member: ({ schedule, scheduler, slot, clock, store }) => {
-      const { stateOnDisk, oldFormatUntilMs = 0 } = schedule;
-      const tables =
-        store === undefined
-          ? memoryTables()
-          : durableTables(store, clock, stateOnDisk?.maxChangedBytes);
+      const { oldFormatUntilMs = 0 } = schedule;
+      const limits = limitsOf(schedule);
+      const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
+      const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };
+      const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
       const { machines = [], runCommands } = ledgerOptions(
         slot,
         clock,
         isDeployed(schedule, scheduler.nowUs),
       );
-      const options = { clock, tables, machines: [...machines, NOTES, tally], runCommands };
-      const member = storeOfBuild(formatVersionOf(slot), options);
+      const options = { clock, tables, machines: [...machines, NOTES, tally, shop], runCommands };
+      const member = storeOfBuild(formatVersionOf(slot), { ...options, ...server }, limits);
       return withDeliveries({
         ...member,
         onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
@@ -52,7 +54,12 @@ export function kvApplicationOf(
     },
     workload: (world) => new KvWorkload(world),
     checks: (ghost, schedule) =>
-      new KvChecks(ghost, allowsLeases(schedule), steadyClocksOf(schedule)?.wrong?.untilUs),
+      new KvChecks(
+        ghost,
+        allowsLeases(schedule),
+        steadyClocksOf(schedule)?.wrong?.untilUs,
+        limitsOf(schedule),
+      ),
   };
 }
 

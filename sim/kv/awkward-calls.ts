@@ -4,14 +4,14 @@
  * On request, writes also arrive late or lose their answers.
  */
 
-import { Calls } from "../../src/raft/client/calls.ts";
-import type { Accept } from "../../src/raft/client/calls.ts";
-import type { ClientOptions, ReadOptions } from "../../src/raft/client/options.ts";
+import type { Accept, Calls } from "../../src/raft/client/calls.ts";
+import type { ReadOptions } from "../../src/raft/client/options.ts";
 import { RaftError } from "../../src/raft/errors.ts";
-import { STORE_NAME } from "../../src/store/protocol/commands.ts";
 import { machineQueryFrom } from "../../src/store/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
 import { pause } from "../../src/raft/util/scope.ts";
+import { ObservedCalls } from "./attempts.ts";
+import { KNOWN_ERRORS } from "./error-checks.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */
 const MAX_DELAY_MS = 400;
@@ -19,14 +19,14 @@ const MAX_DELAY_MS = 400;
 /** Maximum delay of a write, in milliseconds. */
 const MAX_WRITE_DELAY_MS = 1500;
 
-export class AwkwardCalls extends Calls {
+export class AwkwardCalls extends ObservedCalls {
   /** Whether some writes are sent late, as by a process that is paused, and others take effect with an unknown outcome. */
   hasAwkwardWrites = false;
   readonly #rng: Rng;
   readonly #timelines = new Set<string>();
 
-  constructor(options: ClientOptions, rng: Rng) {
-    super(options, {}, STORE_NAME);
+  constructor(rng: Rng, ...others: ConstructorParameters<typeof ObservedCalls>) {
+    super(...others);
     this.#rng = rng;
   }
 
@@ -49,7 +49,9 @@ export class AwkwardCalls extends Calls {
     if (this.#rng.chance(700_000))
       return pause(this.settings.clock, this.#rng.below(MAX_WRITE_DELAY_MS)).then(send);
     return send().then(() => {
-      throw new RaftError("RAFT_TIMEOUT", "the answer is lost", { outcome: "unknown" });
+      const lost = new RaftError("RAFT_TIMEOUT", "the answer is lost", { outcome: "unknown" });
+      KNOWN_ERRORS.add(lost);
+      throw lost;
     });
   }
 

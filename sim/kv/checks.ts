@@ -2,6 +2,7 @@
 
 import type { ApplicationChecks, AppliedBatch } from "../safety/application-checks.ts";
 import type { LogIndex } from "../../src/raft/core/types.ts";
+import type { Limits } from "../schedule/schedule.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { checkWitness } from "../history/witness.ts";
@@ -30,10 +31,15 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #wrongUntilUs: number;
 
   /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. `wrongUntilUs`: until when one wall clock can be wrong. */
-  constructor(ghost: Ghost, hasSimilarClocks: boolean = true, wrongUntilUs: number = 0) {
+  constructor(
+    ghost: Ghost,
+    hasSimilarClocks: boolean = true,
+    wrongUntilUs: number = 0,
+    limits?: Limits,
+  ) {
     this.#wrongUntilUs = wrongUntilUs;
     this.#ghost = ghost;
-    this.#machines = new MachineChecks(ghost);
+    this.#machines = new MachineChecks(ghost, true, limits);
     this.#clients = new ClientChecks(ghost, this.#machines);
     this.#leases = new LeaseChecks(ghost);
     this.#jobs = new JobChecks(ghost, this.#machines);

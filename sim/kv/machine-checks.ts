@@ -6,6 +6,7 @@
 import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
 import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
 import type { GoldenCommand } from "../history/golden-log.ts";
+import type { Limits } from "../schedule/schedule.ts";
 import { goldenCommand } from "./to-history.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { checkCommitted } from "../safety/applied.ts";
@@ -24,7 +25,7 @@ const CHECKPOINT_EVERY = 64;
 
 export class MachineChecks {
   /** The model after all committed entries. */
-  readonly model: Model = new Model();
+  readonly model: Model;
   readonly once: OnceChecks;
   readonly readings: Readings;
   /** Called after the model has applied an entry. */
@@ -34,17 +35,20 @@ export class MachineChecks {
   readonly #blame = new BlameChecks();
   /** The model's result for the command at each index. */
   readonly #results: unknown[] = [];
-  readonly #checkpoints: Model[] = [new Model()];
+  readonly #checkpoints: Model[];
   /** Snapshots that were found correct, by index. Usually, several nodes take the same snapshot. */
   readonly #right = new Map<LogIndex, readonly Uint8Array[]>();
   /**
    * The model at the index of the last checked snapshot. The next snapshot often has the same index or a slightly
    * higher one.
    */
-  #latest: Model = new Model();
+  #latest: Model;
 
   /** `hasUniqueTexts`: whether the clients write each text only once. */
-  constructor(ghost: Ghost, hasUniqueTexts: boolean = true) {
+  constructor(ghost: Ghost, hasUniqueTexts: boolean = true, limits?: Limits) {
+    this.model = new Model(limits);
+    this.#latest = new Model(limits);
+    this.#checkpoints = [this.#latest];
     this.#ghost = ghost;
     this.readings = new Readings(ghost.golden);
     this.once = new OnceChecks(ghost, hasUniqueTexts);
@@ -139,7 +143,7 @@ export class MachineChecks {
   }
 
   #modelAt(index: LogIndex): Model {
-    const checkpoint = this.#checkpoints[Math.floor(index / CHECKPOINT_EVERY)] ?? new Model();
+    const checkpoint = this.#checkpoints[Math.floor(index / CHECKPOINT_EVERY)] as Model;
     const isNearer =
       this.#latest.lastIndex <= index && this.#latest.lastIndex > checkpoint.lastIndex;
     const start = isNearer ? this.#latest : checkpoint;

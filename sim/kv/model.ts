@@ -6,6 +6,8 @@
 import type { Entry, LogIndex } from "../../src/raft/core/types.ts";
 import { roughSizeOf } from "../../src/raft/protocol/responses.ts";
 import type { NumberedCommand } from "../../src/raft/protocol/sessions.ts";
+import { USUAL_LIMITS } from "../schedule/limits.ts";
+import type { Limits } from "../schedule/schedule.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { StoreModel } from "./store-model.ts";
 
@@ -22,28 +24,11 @@ interface ModelSession {
   readonly results: Map<number, ModelResult>;
 }
 
-export interface ModelLimits {
-  readonly sessionTimeoutMs: number;
-  readonly maxSessions: number;
-  readonly maxResultsPerSession: number;
-}
-
-/** The default limits of the store. */
-const DEFAULT_LIMITS: ModelLimits = {
-  sessionTimeoutMs: 3_600_000,
-  maxSessions: 10_000,
-  maxResultsPerSession: 1024,
-};
-
-/**
- * Results above `MAX_SMALL_BYTES` are large. A large result is dropped once it and all later large results together
- * exceed `MAX_LARGE_BYTES`.
- */
+/** Results above this size are large. A large result is dropped once it and all later large results together exceed `keptResultBytes`. */
 const MAX_SMALL_BYTES = 64;
-const MAX_LARGE_BYTES = 4 * 2 ** 20;
 
 export class Model {
-  readonly #limits: ModelLimits;
+  readonly limits: Limits;
   readonly store: StoreModel;
   /** Least recently used first. */
   readonly #sessions: Map<LogIndex, ModelSession>;
@@ -54,11 +39,12 @@ export class Model {
   duplicates = 0;
 
   constructor(
-    limits: ModelLimits = DEFAULT_LIMITS,
+    limits: Partial<Limits> = {},
     store: StoreModel = new StoreModel(),
     sessions: Map<LogIndex, ModelSession> = new Map(),
   ) {
-    this.#limits = limits;
+    this.limits = { ...USUAL_LIMITS, ...limits };
+    store.bounds = this.limits;
     this.store = store;
     this.#sessions = sessions;
   }
@@ -79,7 +65,7 @@ export class Model {
         { ...session, results: new Map(session.results) },
       ]),
     );
-    const copy = new Model(this.#limits, this.store.clone(), sessions);
+    const copy = new Model(this.limits, this.store.clone(), sessions);
     copy.#lastIndex = this.#lastIndex;
     copy.#largeBytes = this.#largeBytes;
     return copy;
@@ -101,7 +87,7 @@ export class Model {
   #command(reading: Reading, entry: Entry): unknown {
     const { sessionCommand, command } = reading;
     for (const [id, session] of this.#sessions) {
-      if (session.lastActive >= entry.time - this.#limits.sessionTimeoutMs) break;
+      if (session.lastActive >= entry.time - this.limits.sessionTimeoutMs) break;
       this.#sessions.delete(id);
     }
     if (sessionCommand === undefined) return { type: "refused", reason: "invalid-command" };
@@ -110,7 +96,7 @@ export class Model {
         return this.store.apply(command, entry, reading);
       case "open":
         for (const id of this.#sessions.keys()) {
-          if (this.#sessions.size < this.#limits.maxSessions) break;
+          if (this.#sessions.size < this.limits.maxSessions) break;
           this.#sessions.delete(id);
         }
         this.#sessions.set(entry.index, {
@@ -151,7 +137,7 @@ export class Model {
     }
     if (sequence < session.lowestOutstanding)
       return { type: "refused", reason: "sequence-forgotten" };
-    if (sequence - session.lowestOutstanding >= this.#limits.maxResultsPerSession) {
+    if (sequence - session.lowestOutstanding >= this.limits.maxResultsPerSession) {
       return { type: "refused", reason: "window-full" };
     }
     const result = this.store.apply(reading.command, entry, reading);
@@ -166,7 +152,7 @@ export class Model {
   }
 
   #answerOf({ answer, start }: ModelResult): unknown {
-    const isKept = start === undefined || this.#largeBytes - start <= MAX_LARGE_BYTES;
+    const isKept = start === undefined || this.#largeBytes - start <= this.limits.keptResultBytes;
     return isKept ? answer : { type: "refused", reason: "result-forgotten" };
   }
 }

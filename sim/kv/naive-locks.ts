@@ -1,5 +1,7 @@
 /** A simple but slow model of leases and locks: arrays, which each command searches from the beginning. */
 
+import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
+import type { StoreBounds } from "../../src/store/protocol/bounds.ts";
 import type { Sender } from "../../src/store/protocol/commands.ts";
 import type { GrantLeaseCommand } from "../../src/store/protocol/leases.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../src/store/protocol/locks.ts";
@@ -25,6 +27,7 @@ interface NaiveRequest extends RequestId {
 }
 
 export class NaiveLocks {
+  bounds: StoreBounds = STORE_BOUNDS;
   leases: NaiveLease[] = [];
   /** In order of arrival. */
   requests: NaiveRequest[] = [];
@@ -73,22 +76,30 @@ export class NaiveLocks {
     if (found === undefined) return "lost";
     if (request < found.lowest || found.used.has(request)) return "refused";
     found.used.add(request);
+    const afterGaps = [...found.used].filter(
+      (each) => each > found.lowest && !found.used.has(each - 1),
+    );
+    if (afterGaps.length > this.bounds.leaseGaps) found.lowest = Math.min(...afterGaps);
     return "ok";
   }
 
-  acquire(command: AcquireCommand, moment: Moment): RequestState {
+  /** `isFull`: whether nothing more can belong to the lease. */
+  acquire(command: AcquireCommand, moment: Moment, isFull: boolean = false): RequestState {
     const { name, lease, request, mode, permits, wait } = command;
     const status = this.useNumber(lease, request);
     const known = this.state(command);
     if (status === "refused" && known.status !== "gone") return known;
     if (status !== "ok") return { status };
+    if (isFull) return { status: "overloaded" };
     if (mode === "read") this.#permits.set(name, permits);
     const { index, time: since } = moment;
     this.requests.push({ name, lease, request, mode, index, since, token: undefined });
     this.#grantLocks(moment);
-    if (wait || this.state(command).status !== "waiting") return this.state(command);
+    const waiters = this.requests.filter((each) => each.name === name && each.token === undefined);
+    const mayWait = wait && waiters.length <= this.bounds.lockWaiters;
+    if (mayWait || this.state(command).status !== "waiting") return this.state(command);
     this.requests.pop();
-    return { status: "taken" };
+    return { status: wait ? "overloaded" : "taken" };
   }
 
   release(id: RequestId, moment: Moment): void {

@@ -67,13 +67,16 @@ export class NaiveSchedules {
     );
   }
 
-  set(command: SetScheduleCommand, { index }: Moment): void {
+  /** Returns false if there are `max` other schedules. */
+  set(command: SetScheduleCommand, { index }: Moment, max: number): boolean {
     const { type: _, name, ...settings } = command;
     const found = this.all.get(name);
     const isSame = JSON.stringify(found?.settings) === JSON.stringify(settings);
-    if (isSame) return;
+    if (isSame) return true;
+    if (found === undefined && this.all.size >= max) return false;
     const { next, added = [], skipped = 0 } = found ?? {};
     this.all.set(name, { name, settings, revision: index, next, added, skipped });
+    return true;
   }
 
   delete(name: string): void {

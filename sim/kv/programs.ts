@@ -10,6 +10,7 @@ import { ledger } from "./ledger-program.ts";
 import { elect, lock } from "./lock-programs.ts";
 import { broken, says } from "./process.ts";
 import type { Process, Step } from "./process.ts";
+import { tour } from "./tours/tours.ts";
 import { twoPhase } from "./two-phase-program.ts";
 import { work } from "./worker-program.ts";
 import { pause } from "../../src/raft/util/scope.ts";
@@ -30,6 +31,7 @@ export const PROGRAMS: Readonly<Record<ProgramType, Program>> = {
   ledger,
   "two-phase": twoPhase,
   hostile,
+  tour,
 };
 
 /** The error with which the function of a transaction gives up. */

@@ -3,12 +3,13 @@
  * the member, whose thread can crash alone. Each thread also runs while the other one is paused.
  */
 
-import { silentLogger } from "../../src/raft/util/logging.ts";
-import { KvClient } from "../../src/store/client/client.ts";
+import { Calls } from "../../src/raft/client/calls.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import { OwnReads } from "../../src/store/client/own-reads.ts";
 import { serveOwnClient } from "../../src/store/member/own-client.ts";
 import { Board } from "../../src/store/protocol/board.ts";
 import type { OwnAnswers, OwnRequest, Port } from "../../src/store/protocol/board.ts";
+import { STORE_NAME } from "../../src/store/protocol/commands.ts";
 import type { StartedMember, WorkloadWorld } from "../cluster/application.ts";
 import { SimClock } from "../engine/clock.ts";
 import { KIND } from "../engine/scheduler.ts";
@@ -17,8 +18,11 @@ import { newOperation } from "../engine/trace.ts";
 import { SimClientLink } from "../network/client-link.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
+import { limitsOf } from "../schedule/limits.ts";
 import { addressOf } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
+import { clientOf } from "./client-process.ts";
+import { checkErrors } from "./error-checks.ts";
 import { CELL_PREFIX, DEPLOYED, ledgerOf } from "./ledger.ts";
 import type { KvOperation, OwnRead } from "./operation.ts";
 
@@ -63,10 +67,7 @@ export class Services {
     service.detach?.();
     service.detach = undefined;
     if (member.isForeign) return;
-    const memory = new ArrayBuffer(8 * this.#rng.pick(BOARD_WORDS));
-    const [near, far] = ports(scheduler, service.actor, member.actor);
-    service.detach = service.reads.attach(new Board(memory, 1), near);
-    serveOwnClient(member.node, member.clock, new Board(memory, 1), far);
+    service.detach = attach(scheduler, service, member, this.#rng.pick(BOARD_WORDS));
   }
 
   /** Lets all services read a key whose write was just acknowledged, and again after its lifetime. */
@@ -89,15 +90,16 @@ export class Services {
     const rng = new Rng(seed, `service ${slot}`);
     const clock = new SimClock(scheduler, oscillator, actor, rng);
     const resolve = (address: string) => network.network.addresses.slotForClient(address);
-    const kv = KvClient.connect({
+    const options = {
       endpoints: Array.from({ length: nodes }, (_, each) => addressOf(each)),
       link: new SimClientLink({ clients: network, actor, seed, resolve }),
       clock,
       random: () => rng.fraction(),
       consistency: allowsLeases(schedule) && rng.chance(800_000) ? "lease" : "linearizable",
       timeoutMs: 600,
-      logger: silentLogger,
-    });
+    } as const;
+    const kv = clientOf(new Calls(options, {}, STORE_NAME), limitsOf(schedule));
+    checkErrors(kv, this.#world);
     const reads = new OwnReads(kv);
     const service = { slot, actor, clock, kv, reads, detach: undefined, restsUntilUs: 0 };
     this.#services.set(slot, service);
@@ -175,6 +177,20 @@ export class Services {
     onInvoke(operation);
     read().then(end, () => end(undefined));
   }
+}
+
+/** Lets a client read through a member, as after `embed`. Returns a function that ends this. */
+export function attach(
+  scheduler: Scheduler,
+  { actor, reads }: Pick<Service, "actor" | "reads">,
+  member: Pick<StartedMember, "actor" | "node" | "clock">,
+  boardWords: number,
+): () => void {
+  const memory = new ArrayBuffer(8 * boardWords);
+  const [near, far] = ports(scheduler, actor, member.actor);
+  const detach = reads.attach(new Board(memory, 1), near);
+  serveOwnClient(member.node, member.clock, new Board(memory, 1), far);
+  return detach;
 }
 
 function ports(

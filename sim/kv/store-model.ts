@@ -4,6 +4,8 @@
  */
 
 import type { LogIndex } from "../../src/raft/core/types.ts";
+import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
+import type { StoreBounds } from "../../src/store/protocol/bounds.ts";
 import type { KvCommand, KvResult, Sender } from "../../src/store/protocol/commands.ts";
 import type { EndResult, JobCommand, JobEnd, WorkerId } from "../../src/store/protocol/jobs.ts";
 import type { Expectation, KvOperation } from "../../src/store/protocol/keys.ts";
@@ -45,6 +47,8 @@ type End = { readonly time: number; readonly wallTime?: number } | { readonly le
 const OK: KvOperationResult = { status: "ok", previous: undefined };
 const INVALID: KvOperationResult = { status: "invalid-command", previous: undefined };
 const TOO_LARGE: KvOperationResult = { status: "too-large", previous: undefined };
+const OVERLOADED = { status: "overloaded", previous: undefined } as const;
+const FULL = { status: "full", previous: undefined } as const;
 const LOST: KvOperationResult = { status: "lost", previous: undefined };
 
 const REPORTED = { report: "report", "report-stacks": "stack" };
@@ -74,6 +78,7 @@ export class StoreModel {
     readonly version: number;
     readonly index: LogIndex;
   }[] = [];
+  bounds: StoreBounds = STORE_BOUNDS;
   /** The sender of the current command. */
   #sender: Sender | undefined;
 
@@ -124,6 +129,7 @@ export class StoreModel {
     const parts = [this.locks.clone(), this.jobs.clone(), this.schedules.clone()] as const;
     const copy = new StoreModel(versions, new Map(this.ends), ...parts);
     copy.origin = this.origin;
+    copy.bounds = this.bounds;
     copy.raised = this.raised;
     return copy;
   }
@@ -135,6 +141,7 @@ export class StoreModel {
     { stamp, sender }: Pick<Reading, "stamp" | "sender"> = {},
   ): KvResult {
     this.#sender = sender;
+    this.locks.bounds = this.bounds;
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.expire(this.locks.expire(moment), moment);
     this.#removeEnded(moment);
@@ -224,7 +231,10 @@ export class StoreModel {
         this.jobs.endLease(command.lease, moment);
         return OK;
       case "acquire":
-        return { status: "requested", state: this.locks.acquire(command, moment) };
+        return {
+          status: "requested",
+          state: this.locks.acquire(command, moment, this.#isFull(command.lease)),
+        };
       case "release":
         this.locks.release(command, moment);
         return OK;
@@ -239,8 +249,7 @@ export class StoreModel {
       case "publish":
         return this.#operate(command, moment);
       case "set-schedule":
-        this.schedules.set(command, moment);
-        return OK;
+        return this.schedules.set(command, moment, this.bounds.schedules) ? OK : FULL;
       case "delete-schedule":
         this.schedules.delete(command.name);
         return OK;
@@ -273,6 +282,7 @@ export class StoreModel {
         const known = jobs.worker(command);
         const isOther = known !== undefined && known.queue !== queue;
         const status = known === undefined ? locks.useNumber(lease, request) : "ok";
+        if (status === "ok" && known === undefined && this.#isFull(lease)) return OVERLOADED;
         const holder = locks.leases.find(({ id }) => id === lease)?.process ?? "";
         if (status === "ok" && !isOther) jobs.register(command, holder);
         return { status: isOther ? "refused" : status, previous: undefined };
@@ -317,23 +327,52 @@ export class StoreModel {
       case "delete-dead-letters":
         return this.#deleteDeadLetters(command);
       case "empty-queue":
-        return { status: "emptied", ...jobs.empty(command, moment), next: undefined };
+        return this.#empty(command, moment);
       case "remove-queue":
         return { status: jobs.removeQueue(command.queue), previous: undefined };
       case "subscribe":
-        jobs.subscribe(command);
-        return OK;
+        return jobs.subscribe(command, this.bounds.subscriptions) ? OK : FULL;
     }
   }
 
-  /** Redrives all of them at once, because the model never has 1,000. */
-  #redrive({ queue, id, after = 0, until }: KvCommand<"redrive">, moment: Moment): KvResult {
-    const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
-    const count = this.jobs.redrive(queue, id, moment, { after, until: end });
-    return { status: "redriven", count, after: end, until: end };
+  #empty(command: KvCommand<"empty-queue">, moment: Moment): KvResult {
+    const { queue: name, after = "" } = command;
+    const { queues, jobs } = this.jobs;
+    const { until = queues.find((queue) => queue.name === name)?.highestId ?? "" } = command;
+    const last = jobs
+      .filter(
+        ({ queue, state, id }) => queue === name && state !== "dead" && id > after && id <= until,
+      )
+      .map(({ id }) => id)
+      .toSorted()[this.bounds.jobsPerCommand - 1];
+    const counts = this.jobs.empty({ ...command, until: last ?? until }, moment);
+    return {
+      status: "emptied",
+      ...counts,
+      next: last === undefined ? undefined : { after: last, until },
+    };
   }
 
-  /** Deletes all of them at once, because the model never has 1,000. */
+  /** Returns the position up to which one command handles dead letters. */
+  #endOfPart(queue: string, after: number, until: number, id?: string): number {
+    const numbers = this.jobs
+      .letters(queue)
+      .filter(
+        (letter) =>
+          letter.number > after && letter.number <= until && letter.id === (id ?? letter.id),
+      )
+      .map(({ number }) => number);
+    const { jobsPerCommand } = this.bounds;
+    return numbers.length > jobsPerCommand ? (numbers[jobsPerCommand - 1] ?? until) : until;
+  }
+
+  #redrive({ queue, id, after = 0, until }: KvCommand<"redrive">, moment: Moment): KvResult {
+    const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
+    const last = this.#endOfPart(queue, after, end, id);
+    const count = this.jobs.redrive(queue, id, moment, { after, until: last });
+    return { status: "redriven", count, after: last, until: end };
+  }
+
   #deleteDeadLetters({
     queue,
     withProgress,
@@ -342,11 +381,12 @@ export class StoreModel {
   }: Extract<JobCommand, { type: "delete-dead-letters" }>): KvResult {
     const { jobs } = this;
     const end = until ?? jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
-    const found = jobs.letters(queue).filter(({ number }) => number > after && number <= end);
+    const last = this.#endOfPart(queue, after, end);
+    const found = jobs.letters(queue).filter(({ number }) => number > after && number <= last);
     const deleted = found.filter(({ progress }) => withProgress || progress === undefined);
     for (const letter of deleted) jobs.deleteLetter(letter);
     const kept = found.length - deleted.length;
-    return { status: "deleted", count: deleted.length, kept, after: end, until: end };
+    return { status: "deleted", count: deleted.length, kept, after: last, until: end };
   }
 
   #end(worker: WorkerId, end: JobEnd, moment: Moment): EndResult {
@@ -433,12 +473,10 @@ export class StoreModel {
       if (before !== undefined) this.#endAfter(key, time + operation.ttlMs);
       return { ...OK, ...this.#restOf(key, time) };
     }
-    if (
-      "lease" in operation &&
-      operation.lease !== undefined &&
-      !this.#hasLease(operation.lease.id)
-    )
-      return LOST;
+    const lease = "lease" in operation ? operation.lease?.id : undefined;
+    if (lease !== undefined && !this.#hasLease(lease)) return LOST;
+    if (lease !== undefined && !deepEqual(this.ends.get(key), { lease }) && this.#isFull(lease))
+      return OVERLOADED;
     this.#write(key, { index, value });
     const keeps = ["append", "increment"].includes(operation.type);
     const isKept =
@@ -448,8 +486,7 @@ export class StoreModel {
     if (!isKept) this.ends.delete(key);
     if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined)
       this.#endAfter(key, time + operation.ttlMs);
-    if ("lease" in operation && operation.lease !== undefined)
-      this.ends.set(key, { lease: operation.lease.id });
+    if (lease !== undefined) this.ends.set(key, { lease });
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
     return operation.previous === true ? { status, previous: before } : OK;
@@ -473,6 +510,12 @@ export class StoreModel {
       this.#write(key, { index, value: undefined });
       this.ends.delete(key);
     }
+  }
+
+  #isFull(id: LogIndex): boolean {
+    const all = [...this.ends.values(), ...this.locks.requests, ...this.jobs.workers];
+    const own = all.filter((each) => "lease" in each && each.lease === id);
+    return own.length >= this.bounds.leaseReferences;
   }
 
   #hasLease(id: LogIndex): boolean {

@@ -68,6 +68,7 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
     case "ledger":
     case "two-phase":
     case "hostile":
+    case "tour":
       return undefined;
     case "get":
       return { op: "get", key };

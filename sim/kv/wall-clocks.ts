@@ -31,6 +31,7 @@ const SLACK_MS = 600_000;
 /** Returns `undefined` if the wall clocks jump. */
 export function steadyClocksOf(schedule: Schedule): SteadyClocks | undefined {
   const { seed, nodes, founders = nodes, faults, durationMs } = schedule;
+  if (schedule.drills !== undefined) return {};
   const rng = new Rng(seed, "wall clocks");
   const kind = rng.pick(["jumping", "correct", "one wrong"]);
   if (kind === "jumping") return undefined;

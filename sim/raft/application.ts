@@ -3,15 +3,16 @@
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
+import { limitsOf } from "../schedule/limits.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine } from "./machine.ts";
 import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
 
 export const raftApplication: Application<DirectCall> = {
-  member: ({ clock, store }) => ({
+  member: ({ clock, store, schedule }) => ({
     stateMachine: checksumMachine(
-      store === undefined ? memoryTables() : durableTables(store, clock),
+      store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
     ),
   }),
   isRecoverable: true,

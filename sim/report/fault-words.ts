@@ -148,6 +148,7 @@ type DiskAction = Extract<
   {
     type:
       | `disk-${string}`
+      | "quota"
       | "sync-fail"
       | "read-fail"
       | "guard-fail"
@@ -173,6 +174,8 @@ function diskText(action: DiskAction, node: string): string {
       return `the next write of ${node}'s second copy of term and vote fails`;
     case "disk-full":
       return `the disk of ${node} is full for ${action.forMs} ms`;
+    case "quota":
+      return `${node} has ${action.level === "low" ? "little" : "no"} room for new data for ${action.forMs} ms`;
     case "bit-rot":
       return `${node} will read one wrong bit`;
     case "damage":

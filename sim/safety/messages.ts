@@ -117,7 +117,7 @@ export class MessageChecks {
    */
   #checkRest(view: NodeView, message: PeerMessage): void {
     const { type, to } = message;
-    if (type === "Heartbeat" || type === "HeartbeatResponse") return;
+    if (type === "Heartbeat" || type === "HeartbeatResponse" || type === "SpaceReport") return;
     // A delayed read of a client.
     if (["ReadIndex", "ReadIndexResponse", "LeaseRequest", "LeaseGrant"].includes(type)) return;
     if (type === "AppendEntriesResponse" && message.success) return;
@@ -175,7 +175,7 @@ export class MessageChecks {
    */
   #checkTerm(view: NodeView, message: Extract<PeerMessage, { term: Term }>): void {
     const { type, term } = message;
-    if (type === "PreVote" || type === "SnapshotChunkResponse") return;
+    if (type === "PreVote" || type === "SnapshotChunkResponse" || type === "SpaceReport") return;
     if (type === "PreVoteResponse" && message.voteGranted) return;
     const shown = this.#shownTerms.get(view.id) ?? 0;
     if (term < shown) {

@@ -174,6 +174,13 @@ export type Action =
    * space for new files.
    */
   | { readonly type: "disk-full"; readonly target: Target; readonly forMs: number }
+  /** The storage reports little or no room for new data, as if its quota were reached. Writes still succeed. */
+  | {
+      readonly type: "quota";
+      readonly target: Target;
+      readonly level: "low" | "full" | "exhausted";
+      readonly forMs: number;
+    }
   /**
    * The next log or snapshot record is read with one wrong bit. The stored record is intact, so the next read is
    * correct.

@@ -88,7 +88,7 @@ const FAMILIES_OF_PROFILE: Readonly<Record<FaultProfile, readonly Family[]>> = {
 
 type Draft = Omit<Fault, "id">;
 /** Faults that the families can draw at any time. */
-type MixedType = Exclude<ActionType, ReplacementType | MemberActionType | "report-gone">;
+type MixedType = Exclude<ActionType, ReplacementType | MemberActionType | "report-gone" | "quota">;
 
 /**
  * Draws all faults. `rngOf` returns a generator for each concern, so that an additional draw in one family does not

@@ -11,7 +11,8 @@ import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
 import { withDeployment, withSteadyCalls } from "./deployment.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
-import { PROGRAM_TYPES } from "./schedule.ts";
+import { withQuotas, withSmallLimits } from "./limits.ts";
+import { DRILL_NAMES, PROGRAM_TYPES } from "./schedule.ts";
 import type {
   ClientPlan,
   ClockModel,
@@ -39,10 +40,48 @@ export interface GenerateOptions {
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
   const { profile = "default" } = options;
   if (profile === "raft") return generateForRaft(seed, options);
+  const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
+  const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
+  if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
   const schedule = generateWith(seed, profile, options);
   if (profile === "calm") return schedule;
   const varied = withServices(withStaging(withOldFormat(withHostileClients(schedule))));
-  return options.mayDeploy === false ? varied : withVersions(varied);
+  return options.mayDeploy === false
+    ? varied
+    : withSmallLimits(withQuotas(withTours(withVersions(varied))));
+}
+
+/** Draws a calm cluster with the default options, and drills for it. */
+function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptions): Schedule {
+  const rng = new Rng(seed, "generate drills");
+  const size = Math.max(3, nodes ?? rng.pick([3, 3, 5]));
+  const calm = generateWith(seed, "calm", {
+    nodes: size,
+    durationMs: 2000,
+    operationsPerSecond: 5,
+  });
+  return {
+    ...calm,
+    profile,
+    raft: rng.chance(200_000) ? { leaderGraceMs: 500 } : {},
+    network: { ...calm.network, mode: "stream", maxDelayUs: 1000, tailPpm: 0 },
+    disk: { ...calm.disk, syncMaxUs: 1000 },
+    reportsCrashes: true,
+    drills: rng.shuffled(DRILL_NAMES).slice(0, 9),
+  };
+}
+
+/** Replaces a few reads by tours of the API, in half of the seeds. */
+function withTours(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate tours");
+  if (rng.chance(500_000)) return schedule;
+  const reads = schedule.operations.filter(({ type }) => type === "get");
+  const chosen = rng.shuffled(reads).slice(0, 8);
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const key = chosen.indexOf(operation);
+    return key === -1 ? operation : { ...operation, type: "tour", key };
+  });
+  return { ...schedule, operations };
 }
 
 /** Deploys a version of the machine in a fifth of the seeds. */
@@ -91,7 +130,7 @@ function withStaging(schedule: Schedule): Schedule {
   return {
     ...schedule,
     raft: { ...schedule.raft, maxApplyBytes: rng.pick([200, 400]) },
-    stateOnDisk: { ...schedule.stateOnDisk, maxChangedBytes: rng.pick([50, 500, 2000]) },
+    limits: { changedBytes: rng.pick([50, 500, 2000]) },
   };
 }
 
@@ -387,7 +426,9 @@ function withPrograms(
   rng: Rng,
   operations: readonly PlannedOperation[],
 ): readonly PlannedOperation[] {
-  const once = PROGRAM_TYPES.filter((type) => !["ledger", "two-phase", "hostile"].includes(type));
+  const once = PROGRAM_TYPES.filter(
+    (type) => !["ledger", "two-phase", "hostile", "tour"].includes(type),
+  );
   const types = rng.shuffled([...once, "lock", "work"] as const);
   let groups = 0;
   let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];

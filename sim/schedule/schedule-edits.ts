@@ -196,7 +196,7 @@ const PLAIN_CLIENT: ClientPlan = { stuckTo: undefined, attemptTimeoutMs: 300, re
 
 /** Returns variants of the schedule with the same decisions but simpler settings, those with the largest change first. */
 export function plainer(schedule: Schedule): readonly Schedule[] {
-  const { raft, network, clients } = schedule;
+  const { raft, network, clients, limits = {}, drills = [] } = schedule;
   const { electionTimeoutMs, heartbeatIntervalMs } = raft;
   const times = { electionTimeoutMs, heartbeatIntervalMs } as RaftSettings;
   const clocks = schedule.clocks.map(() => PLAIN_CLOCK);
@@ -227,6 +227,9 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, reportsCrashes: undefined },
     { ...schedule, verifyEveryMs: undefined },
     { ...schedule, servicesReadEveryMs: undefined },
+    { ...schedule, limits: undefined },
+    ...Object.keys(limits).map((name) => ({ ...schedule, limits: without(limits, name) })),
+    ...drills.map((drill) => ({ ...schedule, drills: drills.filter((each) => each !== drill) })),
     { ...schedule, clocks },
     { ...schedule, snapshot: {} },
     { ...schedule, inbox: {} },
@@ -240,12 +243,13 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     withNetwork({ mode: "datagram", capacity: 1000, bytesPerMs: 0 }),
     ...Object.keys(raft)
       .filter((name) => !(name in times))
-      .map((name) => ({
-        ...schedule,
-        raft: Object.fromEntries(Object.entries(raft).filter(([other]) => other !== name)),
-      })),
+      .map((name) => ({ ...schedule, raft: without(raft, name) })),
   ];
   return differing(schedule, candidates);
+}
+
+function without(settings: object, name: string): object {
+  return Object.fromEntries(Object.entries(settings).filter(([other]) => other !== name));
 }
 
 /** Returns the number of settings that differ from the plain ones. */
@@ -263,7 +267,7 @@ function oddities({
   return (
     Object.keys(raft).length +
     Object.keys(snapshot).length +
-    Object.keys(inbox ?? {}).length +
+    Object.keys({ ...inbox, ...rest.limits, ...rest.drills }).length +
     differences(network, PLAIN_NETWORK) +
     differences(disk, PLAIN_DISK) +
     (stateOnDisk === undefined ? 0 : 1 + Object.keys(stateOnDisk).length) +

@@ -3,7 +3,8 @@
 import { readFileSync } from "node:fs";
 import { messageOf } from "../../src/raft/errors.ts";
 import { generate } from "./generate.ts";
-import { MEMBER_EVENTS, OPERATION_TYPES, TRIGGER_EVENTS } from "./schedule.ts";
+import { USUAL_LIMITS } from "./limits.ts";
+import { DRILL_NAMES, MEMBER_EVENTS, OPERATION_TYPES, TRIGGER_EVENTS } from "./schedule.ts";
 import type { Schedule } from "./schedule.ts";
 
 /** Minimum size of a segment: one page for the header and one for records. */
@@ -53,7 +54,13 @@ function shapeProblem(name: string, found: unknown, model: unknown): string | un
 
 /** Returns the first invalid value of a schedule whose types are correct. */
 function problemOf(found: unknown): string | undefined {
-  const { nodes, operations, faults, disk } = found as Schedule;
+  const { nodes, operations, faults, disk, limits = {}, drills = [] } = found as Schedule;
+  const isLimit = ([name, value]: [string, unknown]): boolean =>
+    Object.hasOwn(USUAL_LIMITS, name) && Number.isSafeInteger(value) && Number(value) >= 0;
+  if (kindOf(limits) !== "object" || !Object.entries(limits).every(isLimit))
+    return `limits must have whole numbers for some of ${Object.keys(USUAL_LIMITS).join(", ")}`;
+  if (!Array.isArray(drills) || !drills.every((name) => DRILL_NAMES.includes(name)))
+    return `drills must be a list of some of ${DRILL_NAMES.join(", ")}`;
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 7)
     return `nodes must be a whole number from 1 to 7, not ${nodes}`;
   const unknown = operations.findIndex(({ type }) => !OPERATION_TYPES.includes(type));

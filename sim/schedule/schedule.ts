@@ -16,6 +16,7 @@ import type {
   RaftTuning,
   SnapshotPolicy,
 } from "../../src/raft/node/options.ts";
+import type { StoreBounds } from "../../src/store/protocol/bounds.ts";
 import type { Action } from "./action.ts";
 
 export interface Schedule {
@@ -38,6 +39,10 @@ export interface Schedule {
   readonly raft: RaftSettings;
   readonly snapshot: Partial<SnapshotPolicy>;
   readonly inbox?: Partial<NodeLimits>;
+  /** The limits of the store and its clients that are smaller than usual. */
+  readonly limits?: Partial<Limits> | undefined;
+  /** Drills with a stopwatch, which take the place of the liveness phase. They need a calm cluster with the default options. */
+  readonly drills?: readonly DrillName[] | undefined;
   readonly network: NetworkModel;
   readonly disk: DiskModel;
   /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
@@ -59,6 +64,51 @@ export interface Schedule {
   readonly faults: readonly Fault[];
 }
 
+/** The limits that no user can set, and the options that limit sessions and calls. */
+export type Limits = StoreBounds &
+  Readonly<
+    Record<
+      | "sessionTimeoutMs"
+      | "maxSessions"
+      | "maxResultsPerSession"
+      | "maxOutstanding"
+      | "maxPending"
+      | "maxInFlight",
+      number
+    >
+  >;
+
+/** `kv/stopwatch.ts` says what each drill measures. */
+export const DRILL_NAMES = [
+  "killed-leader",
+  "killed-after-lease-read",
+  "frozen-leader",
+  "frozen-after-lease-read",
+  "refusing-leader",
+  "stopped-leader",
+  "lonely-leader",
+  "hanging-disk",
+  "hanging-majority",
+  "lost-appends",
+  "killed-reader",
+  "transfer-with-reader",
+  "frozen-watched-member",
+  "repair",
+  "full-disk",
+  "time-limit",
+  "idle-watch",
+  "key-lifetime",
+  "dead-holder",
+  "revoked-lease",
+  "dead-worker",
+  "absent-worker",
+  "failed-job",
+  "delayed-job",
+  "rate-limit",
+  "cron",
+] as const;
+export type DrillName = (typeof DRILL_NAMES)[number];
+
 /** Options of the core. */
 export type RaftSettings = RaftTuning &
   Pick<MemberOptions, "electionTimeoutMs" | "heartbeatIntervalMs" | "leaderGraceMs">;
@@ -74,15 +124,16 @@ export const PROFILES = [
   "tiny",
   "members",
   "raft",
+  "stopwatch",
 ] as const;
 /**
  * The faults of a run: all kinds, none, or those of one kind. `tiny` has all kinds, with very small limits. `members` changes
  * the members during the run. `raft` has the faults of `default` and of `members`, with a trivial state machine instead of the
- * key-value store.
+ * key-value store. `stopwatch` has only drills.
  */
 export type Profile = (typeof PROFILES)[number];
 /** The profiles that only choose faults, and so work with any state machine. */
-export type FaultProfile = Exclude<Profile, "raft">;
+export type FaultProfile = Exclude<Profile, "raft" | "stopwatch">;
 
 /** The behaviour of all links without faults. */
 export interface NetworkModel {
@@ -120,8 +171,6 @@ export interface DiskModel {
 interface StateModel {
   /** This node loses its state in some of its crashes, but not its log. `undefined`: no node does. */
   readonly fragile?: number | undefined;
-  /** The tables stage their changes on the disk if these have more bytes. By default, they never have so many. */
-  readonly maxChangedBytes?: number | undefined;
 }
 
 /** The clock and the speed of a node. */
@@ -192,6 +241,8 @@ export const OPERATION_TYPES = [
   "two-phase",
   /** A program that sends odd requests. The key chooses its role. */
   "hostile",
+  /** A program that uses one part of the API with all its options. The key chooses the part. */
+  "tour",
 ] as const;
 export type OperationType = (typeof OPERATION_TYPES)[number];
 
@@ -207,6 +258,7 @@ export const PROGRAM_TYPES = [
   "ledger",
   "two-phase",
   "hostile",
+  "tour",
 ] as const;
 export type ProgramType = (typeof PROGRAM_TYPES)[number];
 

@@ -3,6 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import { KvClient } from "../../src/store/client/client.ts";
+import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
 import { defineMachine, table } from "../../src/store/protocol/machines.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { Cluster } from "../support/cluster.ts";
@@ -277,7 +278,7 @@ test("store rule 130: the dates of jobs stay the same after outages, also if the
 });
 
 test("store rule 130: a long outage keeps its place among any number of short ones", () => {
-  const wallTime = new WallTime(memoryTables());
+  const wallTime = new WallTime(memoryTables(), STORE_BOUNDS.wallPeriods);
   wallTime.onStamp(1_000_000, 0, 2);
   wallTime.onStamp(undefined, 100, 2);
   wallTime.onStamp(2_000_000, 110, 2);

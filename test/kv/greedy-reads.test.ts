@@ -3,8 +3,9 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../src/index.ts";
 import { Wait } from "../../src/raft/interfaces/waiting.ts";
+import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
 import { versionedValueCodec } from "../../src/store/state/record-codecs.ts";
-import { MAX_SCANS, Scans } from "../../src/store/member/scans.ts";
+import { Scans } from "../../src/store/member/scans.ts";
 import { View, Views } from "../../src/store/member/views.ts";
 import { Allowance } from "../../src/store/member/machines/allowance.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
@@ -18,7 +19,7 @@ const LARGE = "v".repeat(MIB);
 /** Starts scans, each of which runs until the test calls its function in `running`. */
 function startScans(count: number) {
   const clock = new ManualClock();
-  const scans = new Scans(clock);
+  const scans = new Scans(clock, STORE_BOUNDS.scans);
   const [started, running, waits]: [number[], (() => void)[], Wait[]] = [[], [], []];
   for (let n = 0; n < count; n += 1) {
     const scan = () => new Promise<void>((end) => started.push(n) && running.push(end));
@@ -34,12 +35,12 @@ describe("queries that read many records", () => {
   test("store rule 119: eight scans run at a time, and the others follow in order", async () => {
     const { clock, started, running } = startScans(20);
     await clock.advance(1000);
-    expect(started).toHaveLength(MAX_SCANS);
+    expect(started).toHaveLength(STORE_BOUNDS.scans);
 
     for (let end = running.shift(); end !== undefined; end = running.shift()) {
       end();
       await clock.settle();
-      expect(running.length).toBeLessThanOrEqual(MAX_SCANS);
+      expect(running.length).toBeLessThanOrEqual(STORE_BOUNDS.scans);
     }
 
     expect(started).toEqual([...Array(20).keys()]);
@@ -47,7 +48,7 @@ describe("queries that read many records", () => {
   });
 
   test("store rule 119: a scan that is cancelled, even after it was woken, blocks no other", async () => {
-    const { clock, scans, running } = startScans(MAX_SCANS);
+    const { clock, scans, running } = startScans(STORE_BOUNDS.scans);
     const [cancelled, forgotten] = [scans.run(() => 1), scans.run(() => 2)];
     const last = answerOf(() => scans.run(() => 3));
 
@@ -61,7 +62,7 @@ describe("queries that read many records", () => {
 
 function startViews() {
   const keys = memoryTables().table("keys", versionedValueCodec);
-  const views = new Views(keys);
+  const views = new Views(keys, STORE_BOUNDS.viewsLength);
   const put = (key: string, value: string): void => {
     views.keep(key);
     keys.set(key, { value, index: 1 });
@@ -181,7 +182,7 @@ test("store rule 119: a machine can still read ranges after the process was paus
   const range = vi.spyOn(View.prototype, "range");
   onTestFinished(() => range.mockRestore());
 
-  for (let n = 0; n < MAX_SCANS; n += 1) {
+  for (let n = 0; n < STORE_BOUNDS.scans; n += 1) {
     range.mockImplementationOnce(() => {
       for (const end = performance.now() + 150; performance.now() < end;);
       return Promise.resolve({ entries: [], more: false });

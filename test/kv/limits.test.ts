@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
 import type { TableMemory, Tables } from "../../src/raft/interfaces/tables.ts";
+import { BOUNDS } from "../../src/raft/util/bounds.ts";
 import { MAX_WORKERS } from "../../src/store/member/jobs/attendance.ts";
 import { KvMachine } from "../../src/store/member/state-machine.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
@@ -131,8 +132,8 @@ test("store rule 113: a client gets RAFT_TOO_LARGE for a transaction that touche
 });
 
 /** Returns tables with little memory. `changed.peak` is the highest number of records that have changed between two spills. */
-function smallTables(maxChangedBytes: number, disk = new TestDisk()) {
-  const tables = durableTables(disk.store(), systemClock, maxChangedBytes);
+function smallTables(changedBytes: number, disk = new TestDisk()) {
+  const tables = durableTables(disk.store(), systemClock, { ...BOUNDS, changedBytes });
   const memory = tables.memory as TableMemory;
   const [spill, tableFor] = [memory.spill.bind(memory), tables.table.bind(tables)];
   const changed = { paths: new Set<string>(), peak: 0 };

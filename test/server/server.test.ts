@@ -1,11 +1,12 @@
 import { describe, expect, test } from "vitest";
+import { BOUNDS } from "../../src/raft/util/bounds.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
 import { RaftError } from "../../src/raft/errors.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { ClientServer } from "../../src/raft/server/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../src/raft/server/server.ts";
-import { MAX_WAITING, decodeResponses } from "../../src/raft/protocol/responses.ts";
+import { decodeResponses } from "../../src/raft/protocol/responses.ts";
 import type { MembersChanged } from "../../src/raft/interfaces/members.ts";
 import type { ClientResponse } from "../../src/raft/protocol/responses.ts";
 import { statusFrom } from "../../src/raft/protocol/status.ts";
@@ -202,14 +203,14 @@ test("the status counts the writes and reads that were answered, with their dura
 test("a client with 32,768 queries that wait can still write, but cannot add another one", () => {
   const world = new World();
   const cancelled: string[] = [];
-  for (let id = 0; id <= MAX_WAITING; id += 1) {
+  for (let id = 0; id <= BOUNDS.waitingQueries; id += 1) {
     world.receive({ type: "read", id, query: "wait" });
     world.readHandlers[id]?.waiting?.(id, 11, ({ code }) => cancelled.push(`${id} ${code}`));
   }
 
-  world.receive(propose(MAX_WAITING + 1));
+  world.receive(propose(BOUNDS.waitingQueries + 1));
 
-  expect(cancelled).toEqual([`${MAX_WAITING} RAFT_OVERLOADED`]);
+  expect(cancelled).toEqual([`${BOUNDS.waitingQueries} RAFT_OVERLOADED`]);
   expect(world.submitted).toHaveLength(1);
 });
 

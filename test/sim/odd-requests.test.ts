@@ -52,7 +52,8 @@ test("hostile clients of each role violate no property while changes are staged 
     ...calm,
     operations,
     oldFormatUntilMs: 2000,
-    stateOnDisk: { maxChangedBytes: 500 },
+    stateOnDisk: {},
+    limits: { changedBytes: 500 },
   });
 
   expect(violation).toBeUndefined();

@@ -23,7 +23,7 @@ function expectedIn(model: ReadonlyMap<string, number>, range: KeyRange): Entrie
 test("a range contains the entries of its first moment in order, whatever is written during the iteration", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(keys, keys, ranges), { maxLength: 6 }), (rounds) => {
-      const map = new HashedRanges<number>();
+      const map = new HashedRanges<number>(256);
       const model = new Map<string, number>();
       const readings: { found: Iterable<readonly [string, number]>; expected: Entries }[] = [];
       let value = 0;
@@ -52,7 +52,7 @@ test("a range contains the entries of its first moment in order, whatever is wri
 test("the successor of a map is empty and works like a new one", () => {
   fc.assert(
     fc.property(keys, keys, ranges, (former, written, asked) => {
-      const first = new HashedRanges<number>();
+      const first = new HashedRanges<number>(256);
       for (const each of former) first.set(each, 0);
       const map = first.successor();
       expect([...map]).toEqual([]);

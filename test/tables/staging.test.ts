@@ -7,6 +7,7 @@ import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { Table, Tables } from "../../src/raft/interfaces/tables.ts";
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
+import { BOUNDS } from "../../src/raft/util/bounds.ts";
 import { numberCodec, TestDisk } from "./support.ts";
 
 const KEYS = ["a", "b", "c", "d", "e", "f", "g", "~", "😀", "\uffff"].toSorted();
@@ -46,7 +47,7 @@ class Member {
 
   /** Each change exceeds the memory of these tables. */
   static on(disk: TestDisk): Member {
-    return new Member(durableTables(disk.store(), systemClock, 1));
+    return new Member(durableTables(disk.store(), systemClock, { ...BOUNDS, changedBytes: 1 }));
   }
 
   /** Begins to read the tables in all ways. The function finishes this, and compares the results with the model. */
@@ -182,7 +183,10 @@ test("store rule 115: after a flush has failed to move its staged changes, no la
 });
 
 test("store rule 115: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
-  const tables = durableTables(new TestDisk().store(), systemClock, 1000);
+  const tables = durableTables(new TestDisk().store(), systemClock, {
+    ...BOUNDS,
+    changedBytes: 1000,
+  });
   const table = tables.table("sized", { ...numberCodec, sizeOf: (size) => size });
   await tables.durable?.open("log");
 

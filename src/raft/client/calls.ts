@@ -5,6 +5,8 @@
 
 import type { LogIndex } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
+import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS } from "../util/bounds.ts";
 import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { encode } from "../codec/msgpack.ts";
@@ -40,10 +42,15 @@ export class Calls {
   readonly #dispatcher: Dispatcher;
   readonly #closing = new AbortController();
 
-  /** Takes the arguments of `clientSettingsOf`. */
-  constructor(options: ConnectOptions, moreRules: Rules = {}, fixedName?: string) {
+  /** The first three arguments are those of `clientSettingsOf`. */
+  constructor(
+    options: ConnectOptions,
+    moreRules: Rules = {},
+    fixedName?: string,
+    bounds: Bounds = BOUNDS,
+  ) {
     this.settings = clientSettingsOf(options, moreRules, fixedName);
-    this.#dispatcher = new Dispatcher(this.settings, this.#cluster);
+    this.#dispatcher = new Dispatcher(this.settings, this.#cluster, bounds);
   }
 
   /** Changes if another cluster replaces the former one, or if the cluster is rolled back. `""` until a cluster has answered. */

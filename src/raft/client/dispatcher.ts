@@ -10,6 +10,7 @@ import { RaftError, rejection, type LeaderHint, type RaftErrorCode } from "../er
 import type { LogIndex } from "../core/types.ts";
 import { DeadlineTimer } from "../interfaces/clock.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
+import type { Bounds } from "../util/bounds.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ConnectionEvents, OutgoingRequest } from "./connection.ts";
 import { ConnectionState } from "./connection-state.ts";
@@ -40,7 +41,6 @@ import type {
   WriteRequest,
 } from "./operation.ts";
 import { Pack } from "./pack.ts";
-import { MAX_WAITING } from "../protocol/responses.ts";
 import type {
   ClientResponse,
   ClusterInfo,
@@ -53,15 +53,6 @@ import { SessionManager } from "./session.ts";
 import { SuccessorWatch } from "./successor.ts";
 import { sessionResultFrom } from "../protocol/sessions.ts";
 import type { RefusalReason } from "../protocol/sessions.ts";
-
-/**
- * Maximum number of bytes in flight; only the last request may exceed it. Requests in flight take up memory, and they
- * must fit into the send queue of the link.
- */
-const MAX_BYTES_IN_FLIGHT: number = 16 * 1024 * 1024;
-
-/** Maximum number of polls in flight, and of commands of waiters, in addition to `maxInFlight` other requests. */
-const MAX_OTHERS_IN_FLIGHT = 256;
 
 /** Number of moves without a pause. After a leader has died, a client may meet it again, and members that still name it. */
 const QUICK_MOVES = 5;
@@ -97,6 +88,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #closed = false;
   readonly #lanes: Readonly<Record<LaneName, Lane>>;
   readonly #allLanes: readonly Lane[];
+  readonly #maxBytes: number;
   /** Number of pauses of the polls since a node has last answered a ping. */
   #pollWaits = 0;
   /** The last attempt to connect. */
@@ -116,13 +108,15 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   /** False after a member has refused a pack as too large. */
   #mayPack = true;
 
-  constructor(settings: ClientSettings, cluster: KnownCluster) {
+  constructor(settings: ClientSettings, cluster: KnownCluster, bounds: Bounds) {
     const { endpoints, random, clock } = settings;
+    const { waitingQueries, othersInFlight } = bounds;
+    this.#maxBytes = bounds.bytesInFlight;
     this.#cluster = cluster;
     this.#lanes = {
       calls: new Lane(settings.maxPending, settings.maxInFlight),
-      polls: new Lane(MAX_WAITING, MAX_OTHERS_IN_FLIGHT),
-      waiters: new Lane(MAX_WAITING, Math.min(settings.maxInFlight, MAX_OTHERS_IN_FLIGHT)),
+      polls: new Lane(waitingQueries, othersInFlight),
+      waiters: new Lane(waitingQueries, Math.min(settings.maxInFlight, othersInFlight)),
     };
     this.#allLanes = Object.values(this.#lanes);
     this.#settings = settings;
@@ -455,7 +449,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     const { mismatch } = this.#current;
     let bytes = bytesInFlight;
     let next = queue.first;
-    while (next !== undefined && lane.inFlight < lane.maxInFlight && bytes < MAX_BYTES_IN_FLIGHT) {
+    while (next !== undefined && lane.inFlight < lane.maxInFlight && bytes < this.#maxBytes) {
       const operation = next;
       next = operation.behind;
       if (mismatch !== undefined && isForStateMachine(operation.request)) {

@@ -46,9 +46,6 @@ export const MAX_COMMAND_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 /** Maximum number of requests or responses in a frame. */
 export const MAX_ITEMS_PER_FRAME = 1024;
 
-/** Maximum number of requests of one client that wait for a change. */
-export const MAX_WAITING = 32_768;
-
 /** Maximum number of members whose addresses a node sends to its clients. */
 export const MAX_ADDRESSES = 32;
 

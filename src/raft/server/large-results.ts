@@ -16,9 +16,6 @@ import type { LogIndex } from "../core/types.ts";
  */
 export const MAX_SMALL_BYTES = 64;
 
-/** Maximum size of all large results that are kept, in bytes. */
-const MAX_KEPT_BYTES: number = 4 * 1024 * 1024;
-
 export interface LargeResult<Result> {
   /** Total size of all large results before this one, since the log began. */
   readonly start: number;
@@ -29,11 +26,13 @@ export class LargeResults<Result> {
   /** Results by the log index of their command, in ascending order. */
   readonly #kept: SortedMap<LogIndex, LargeResult<Result>> = new SortedMap();
   readonly #onForget: (index: LogIndex) => void;
+  readonly #maxBytes: number;
   #totalBytes: number;
 
   /** `onForget` is called with the log index of each result that is forgotten. */
-  constructor(totalBytes: number, onForget: (index: LogIndex) => void) {
+  constructor(totalBytes: number, maxBytes: number, onForget: (index: LogIndex) => void) {
     this.#totalBytes = totalBytes;
+    this.#maxBytes = maxBytes;
     this.#onForget = onForget;
   }
 
@@ -73,6 +72,6 @@ export class LargeResults<Result> {
 
   #isKept(index: LogIndex): boolean {
     const start = this.#kept.get(index)?.start ?? 0;
-    return this.#totalBytes - start <= MAX_KEPT_BYTES;
+    return this.#totalBytes - start <= this.#maxBytes;
   }
 }

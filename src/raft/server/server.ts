@@ -19,6 +19,8 @@ import type { Logger } from "../interfaces/logger.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
+import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS } from "../util/bounds.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { Guard } from "./authorization.ts";
 import type { CommandRights } from "./authorization.ts";
@@ -26,7 +28,7 @@ import { runMemberRequest } from "./member-requests.ts";
 import type { MemberHost } from "./member-requests.ts";
 import { packStatus } from "../protocol/status.ts";
 import { decodeRequests, memberRequestFrom } from "../protocol/requests.ts";
-import { badFrame, MAX_WAITING, roughSizeOf } from "../protocol/responses.ts";
+import { badFrame, roughSizeOf } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo } from "../protocol/responses.ts";
 import type { ClientRequest, ReadType } from "../protocol/requests.ts";
 import type { SessionResult } from "../protocol/sessions.ts";
@@ -120,6 +122,7 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
   readonly errorIn?: ((result: unknown) => RaftError | undefined) | undefined;
   /** Maximum number of unanswered requests per connection. Default 1024. */
   readonly maxOutstanding?: number | undefined;
+  readonly bounds?: Bounds | undefined;
   /** The marks of the state machine. Without them, clients do not notice that the cluster was rolled back. */
   readonly timeline?: Timeline | undefined;
 }
@@ -327,7 +330,8 @@ export class ClientServer<Query, Result, Answer>
     this.#waiting.set(id, cancel);
     this.#shared.waiting += 1;
     if (this.#closed) return cancel(CANCELLED);
-    const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : MAX_WAITING;
+    const { waitingQueries } = this.#options.bounds ?? BOUNDS;
+    const max = this.#shared.waiting > MAX_WAITING_OF_ALL ? WAITING_ALWAYS_ALLOWED : waitingQueries;
     if (this.#waiting.size > max || this.#lacksRoom(id, "waiting")) return cancel(TOO_MANY_WAITING);
     this.#maxWaited = Math.max(this.#maxWaited, this.#waiting.size);
     this.#outbox.addWaiting(id);

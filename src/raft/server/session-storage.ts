@@ -14,6 +14,7 @@ import { RaftError } from "../errors.ts";
 import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { roughSizeOf } from "../protocol/responses.ts";
 import type { AppliedResult, Refused } from "../protocol/sessions.ts";
+import type { Bounds } from "../util/bounds.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import type { Queued } from "../util/linked-queue.ts";
 import { Ring } from "../util/ring.ts";
@@ -23,11 +24,7 @@ import type { LargeResult } from "./large-results.ts";
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;
 
-/**
- * The sessions are saved when their results in memory have taken up so many sequence numbers. This also limits the time that saving takes,
- * so each session counts as some more.
- */
-const MAX_UNSAVED_NUMBERS = 100_000;
+/** Each session in memory counts as so many sequence numbers. This limits the time that saving takes. */
 const NUMBERS_PER_SESSION = 16;
 
 /** Stands for a result that the state machine has not returned yet, or that is stored in `LargeResults`. */
@@ -104,20 +101,27 @@ export class SessionTable<Result> {
   readonly #onForget = (record: CachedResult<Result>): void => {
     if (!hasResult(record)) this.#forgotten.push(record);
   };
-  /** See `MAX_UNSAVED_NUMBERS`. */
+  /** The sequence numbers that the results in memory take up. */
   #unsavedNumbers = 0;
+  readonly #bounds: Bounds;
   /** The same sessions again, the least recently used one first. */
   readonly #byUse = new LinkedQueue<Session<Result>>();
 
-  constructor(saved: Table<SavedItem<Result>>, largeBytes: number = 0) {
+  constructor(saved: Table<SavedItem<Result>>, bounds: Bounds, largeBytes: number = 0) {
+    this.#bounds = bounds;
     this.#saved = saved;
-    this.#large = new LargeResults(largeBytes, (index) => saved.delete(`large/${index}`));
+    this.#large = new LargeResults(largeBytes, bounds.keptResultBytes, (index) =>
+      saved.delete(`large/${index}`),
+    );
   }
 
   /** Reads the sessions that were saved. */
-  static async load<Result>(saved: Table<SavedItem<Result>>): Promise<SessionTable<Result>> {
+  static async load<Result>(
+    saved: Table<SavedItem<Result>>,
+    bounds: Bounds,
+  ): Promise<SessionTable<Result>> {
     const total = saved.get("total");
-    const table = new SessionTable(saved, total?.type === "total" ? total.bytes : 0);
+    const table = new SessionTable(saved, bounds, total?.type === "total" ? total.bytes : 0);
     const sessions: Session<Result>[] = [];
     for await (const [, item] of saved.range()) {
       if (item.type === "large") table.#large.restore(item.index, item.large);
@@ -132,7 +136,7 @@ export class SessionTable<Result> {
 
   /** Whether the batch must end, so that the results in memory can be saved. */
   get isFull(): boolean {
-    return this.#unsavedNumbers > MAX_UNSAVED_NUMBERS;
+    return this.#unsavedNumbers > this.#bounds.unsavedNumbers;
   }
 
   get size(): number {

@@ -44,6 +44,8 @@ import type {
 import { loadWhenOpen } from "../tables/load-when-open.ts";
 import { memoryTables } from "../tables/memory.ts";
 import { splitSnapshots } from "../tables/records.ts";
+import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS } from "../util/bounds.ts";
 import {
   anyFunction,
   checkOptions,
@@ -130,8 +132,9 @@ export function withSessions<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
   options: SessionOptions<Result> = {},
   timeline: Timeline = new Timeline(),
+  bounds: Bounds = BOUNDS,
 ): StateMachine<LoggedResult<Result>, Query, Answer> {
-  return new SessionMachine(machine, options, timeline);
+  return new SessionMachine(machine, options, timeline, bounds);
 }
 
 /** A plain command has the result of the state machine. All others have a `SessionResult`. */
@@ -163,7 +166,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly records: StateMachine["records"];
   readonly #applyEach: ApplyEach<Result> | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
-  readonly #limits: typeof defaults;
+  readonly #limits: typeof defaults & Bounds;
   readonly #keep: (result: Result) => Result;
   readonly #isProvisional: (result: Result) => boolean;
   /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
@@ -178,6 +181,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     machine: StateMachine<Result, Query, Answer>,
     options: SessionOptions<Result>,
     timeline: Timeline,
+    bounds: Bounds,
   ) {
     throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
     checkOptions(options, {
@@ -194,7 +198,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     if (machine.durable === undefined && options.tables?.durable !== undefined)
       throwIfInvalid(["the tables are on disk, so the state machine needs their property durable"]);
     this.#machine = machine;
-    this.#limits = withDefaults(options, defaults);
+    this.#limits = { ...bounds, ...withDefaults(options, defaults) };
     this.#keep = options.keep ?? ((result) => result);
     this.#isProvisional = options.isProvisional ?? (() => false);
     this.#applyEach = options.applyEach;
@@ -202,7 +206,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#isShared = options.tables !== undefined;
     this.#tables = options.tables ?? memoryTables();
     this.#saved = savedSessionsIn(this.#tables);
-    this.#table = new SessionTable(this.#saved);
+    this.#table = new SessionTable(this.#saved, bounds);
     this.name = machine.name;
     this.#timeline = timeline;
     this.#marks = savedMarksIn(this.#tables);
@@ -343,7 +347,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   async #load(): Promise<void> {
-    this.#table = await SessionTable.load(this.#saved);
+    this.#table = await SessionTable.load(this.#saved, this.#limits);
     this.#timeline.load(this.#marks);
   }
 

@@ -7,6 +7,8 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { packSessionResult, payloadIn } from "../protocol/sessions.ts";
+import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS } from "../util/bounds.ts";
 import {
   anyFunction,
   checkOptions,
@@ -110,6 +112,7 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
  * never changes. Then only the member that sends an object encodes it, instead of every member at once.
  */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {
+  readonly bounds?: Bounds;
   /** Called once for a node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
   /**
@@ -130,13 +133,14 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   options: WithClientsOptions<Query>,
   given?: Hooks<Result, Query>,
 ): MachineWithClients<Result, Query, Answer, Command> {
-  const { serverOf, canWait, ...hooks } = given ?? {};
+  const { serverOf, canWait, bounds = BOUNDS, ...hooks } = given ?? {};
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = given === undefined ? encodeResult : encodeImmutable;
   const timeline = new Timeline();
   const server = {
     clock,
     maxOutstanding,
+    bounds,
     timeline,
     parseQuery: (value: unknown) =>
       parseQuery === undefined ? (value as Query) : parseQuery(value),
@@ -152,7 +156,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
       }),
   };
   const keep = (result: Result): Result => encode(result) as Result;
-  const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline);
+  const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline, bounds);
   type Server = Omit<typeof server, "parseQuery"> & OwnServer<Query>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {

@@ -1,12 +1,10 @@
 /** One table in a database. Changes since the last flush are in memory, and reads merge them with the records on the disk. */
 
 import type { KeyRange, Table, ValueCodec } from "../interfaces/tables.ts";
+import type { Bounds } from "../util/bounds.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey } from "./records.ts";
 import type { TableRecord } from "./records.ts";
-
-/** Maximum size in bytes of the values of all tables that are kept in memory after they were read. */
-const CACHE_BYTES = 16 * 1024 * 1024;
 
 /** Memory that a cached value takes up in addition to its encoded form. */
 const CACHE_OVERHEAD_BYTES = 200;
@@ -16,12 +14,6 @@ export const CHANGE_BYTES = 32;
 
 /** Changes of smaller records only count by their number, because a command is hardly smaller. */
 const LARGE_BYTES = 1024;
-
-/** Maximum number of keys that are remembered because `get` has not found them. */
-const MAX_NOT_FOUND = 1_000;
-
-/** Number of changes that are applied at a time. */
-const PAGE_ENTRIES = 256;
 
 /** Takes the place of a value that was deleted. */
 export const DELETED: unique symbol = Symbol("deleted");
@@ -40,6 +32,7 @@ export interface StoredTable {
 
 /** The memory that all tables of a database share. Sizes are estimates in bytes. */
 export class Usage {
+  readonly bounds: Bounds;
   /** See `TableMemory.usedBytes`. */
   usedBytes = 0;
   /** Size of the changes since the last flush began, and of those that are being written. */
@@ -48,6 +41,10 @@ export class Usage {
   /** The caches of all tables, and the size of the values that they have got since they have last grown older. */
   readonly caches: { age(): void }[] = [];
   cachedBytes = 0;
+
+  constructor(bounds: Bounds) {
+    this.bounds = bounds;
+  }
 }
 
 export class DurableTable<Value> implements Table<Value> {
@@ -56,7 +53,7 @@ export class DurableTable<Value> implements Table<Value> {
   readonly #usage: Usage;
   readonly #cache: Cache<Value>;
   /** Changes since the last flush began. */
-  #recent = new HashedRanges<Value | typeof DELETED>();
+  #recent: HashedRanges<Value | typeof DELETED>;
   /** Number of changes since the last flush began. A record that has changed several times counts several times. */
   changesSinceFlush = 0;
   /**
@@ -65,7 +62,7 @@ export class DurableTable<Value> implements Table<Value> {
    */
   largeBytesSinceFlush = 0;
   /** Changes that are being written. They do not change any more. */
-  #flushing = new HashedRanges<Value | typeof DELETED>();
+  #flushing: HashedRanges<Value | typeof DELETED>;
   /**
    * Keys that neither the database nor `#flushing` has. If such a record is added and deleted before the next flush, nothing of it is
    * kept or written. Otherwise, many short-lived records would fill the memory of the process and of LevelDB.
@@ -77,6 +74,8 @@ export class DurableTable<Value> implements Table<Value> {
     this.#usage = usage;
     this.#cache = new Cache(usage);
     this.#stored = stored;
+    this.#recent = new HashedRanges(usage.bounds.hashedKeys);
+    this.#flushing = this.#recent.successor();
   }
 
   /** Number of records that have changed since the last flush began. */
@@ -91,7 +90,7 @@ export class DurableTable<Value> implements Table<Value> {
     if (cached !== undefined) return cached;
     const bytes = this.#stored.get(encodeKey(key));
     if (bytes === undefined) {
-      if (this.#missing.size < MAX_NOT_FOUND) this.#missing.add(key);
+      if (this.#missing.size < this.#usage.bounds.missingKeys) this.#missing.add(key);
       return undefined;
     }
     const value = this.codec.decode(bytes);
@@ -112,7 +111,7 @@ export class DurableTable<Value> implements Table<Value> {
 
   noteMissing(key: string): void {
     // The key may never get a record, for example if its transaction is undone.
-    if (this.#missing.size >= 2 * MAX_NOT_FOUND + this.#recent.size) return;
+    if (this.#missing.size >= 2 * this.#usage.bounds.missingKeys + this.#recent.size) return;
     // A record that was deleted since the last flush began can still be in the database.
     if (this.#recent.get(key) === undefined) this.#missing.add(key);
   }
@@ -120,7 +119,13 @@ export class DurableTable<Value> implements Table<Value> {
   async *range(range: KeyRange = {}): AsyncGenerator<Entry<Value>> {
     const changes = this.changes(range);
     const decoded = this.#decoded(range);
-    const pages = applyChanges(changes, decoded, orderOf(range), () => this.#stored.pause());
+    const pages = applyChanges(
+      changes,
+      decoded,
+      orderOf(range),
+      this.#usage.bounds.mergedChanges,
+      () => this.#stored.pause(),
+    );
     for await (const page of pages) yield* page;
   }
 
@@ -141,13 +146,13 @@ export class DurableTable<Value> implements Table<Value> {
 
   /** The changes of `beginFlush` are in the database. */
   endFlush(): void {
-    this.#flushing = new HashedRanges();
+    this.#flushing = new HashedRanges(this.#usage.bounds.hashedKeys);
   }
 
   /** Forgets everything in memory, because the database has other records now. */
   reset(): void {
-    this.#recent = new HashedRanges();
-    this.#flushing = new HashedRanges();
+    this.#recent = new HashedRanges(this.#usage.bounds.hashedKeys);
+    this.#flushing = new HashedRanges(this.#usage.bounds.hashedKeys);
     this.#missing = new Set();
     this.changesSinceFlush = 0;
     this.largeBytesSinceFlush = 0;
@@ -216,6 +221,7 @@ export async function* applyChanges<Value>(
   changes: Iterator<Change<Value>>,
   pages: AsyncIterable<readonly Entry<Value>[]>,
   precedes: (left: string, right: string) => boolean,
+  pageSize: number,
   pause: () => Promise<void>,
 ): AsyncGenerator<readonly Entry<Value>[]> {
   let page: Entry<Value>[] = [];
@@ -228,7 +234,7 @@ export async function* applyChanges<Value>(
       const [changed, value] = next.value;
       if (value !== DELETED) page.push([changed, value]);
       applied += 1;
-      if (applied % PAGE_ENTRIES !== 0) continue;
+      if (applied % pageSize !== 0) continue;
       yield page;
       page = [];
       await pause();
@@ -307,7 +313,7 @@ class Cache<Value> {
   add(key: string, value: Value, bytes: number): void {
     const usage = this.#usage;
     usage.cachedBytes += bytes;
-    if (2 * usage.cachedBytes > CACHE_BYTES) {
+    if (2 * usage.cachedBytes > usage.bounds.cacheBytes) {
       for (const cache of usage.caches) cache.age();
       usage.cachedBytes = bytes;
     }

@@ -27,6 +27,8 @@ import type { StateRecord } from "../interfaces/verification.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { continueCrc, readUint32 } from "../codec/bytes.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
+import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS } from "../util/bounds.ts";
 import {
   applyChanges,
   CHANGE_BYTES,
@@ -52,9 +54,6 @@ const VERSION = 2;
 /** The version while staged changes are being moved, because an older build would not see them. */
 const VERSION_WHILE_MOVING = 3;
 const CHECKSUM_BYTES = 4;
-
-/** Maximum size in bytes of the changes in memory. In the heap, they can take up almost three times as much. */
-const MAX_CHANGED_BYTES = 16 * 2 ** 20;
 
 /** Begins the paths of staged changes. It comes after the names of all tables. */
 const STAGED = "~";
@@ -84,17 +83,12 @@ interface TableChanges {
 }
 
 /** Returns the tables in a store, which they open and close. They can be opened once. */
-export function durableTables(
-  store: TableStore,
-  clock: Clock,
-  maxChangedBytes: number = MAX_CHANGED_BYTES,
-): Tables {
-  return new DurableTables(store, clock, maxChangedBytes);
+export function durableTables(store: TableStore, clock: Clock, bounds: Bounds = BOUNDS): Tables {
+  return new DurableTables(store, clock, bounds);
 }
 
 class DurableTables implements Tables, DurableState, TableMemory {
-  readonly #maxChangedBytes: number;
-  readonly #usage = new Usage();
+  readonly #usage: Usage;
   /** Whether there are staged changes, and whether they wait for a flush or one is moving them. */
   #stage: "empty" | "waiting" | "moving" = "empty";
   readonly #store: TableStore;
@@ -117,8 +111,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
   /** The last batch. After a failed batch or flush, all later ones fail, too. */
   #writing: Promise<void> = Promise.resolve();
 
-  constructor(store: TableStore, clock: Clock, maxChangedBytes: number) {
-    this.#maxChangedBytes = maxChangedBytes;
+  constructor(store: TableStore, clock: Clock, bounds: Bounds) {
+    this.#usage = new Usage(bounds);
     this.#store = store;
     this.#clock = clock;
   }
@@ -137,7 +131,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   get isFull(): boolean {
     const { recentBytes, flushingBytes } = this.#usage;
-    return recentBytes > 0 && recentBytes + flushingBytes > 1.5 * this.#maxChangedBytes;
+    return recentBytes > 0 && recentBytes + flushingBytes > 1.5 * this.#usage.bounds.changedBytes;
   }
 
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value> {
@@ -180,7 +174,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async spill(): Promise<void> {
     await this.#flushing;
-    if (this.#usage.recentBytes <= this.#maxChangedBytes) return;
+    if (this.#usage.recentBytes <= this.#usage.bounds.changedBytes) return;
     this.#stage = "waiting";
     await this.#writeChanges(this.#meta, { sync: false });
   }
@@ -427,6 +421,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
       changes,
       stored,
       (left, right) => left < right,
+      this.#usage.bounds.mergedChanges,
       () => this.#pause(),
     );
   }

@@ -6,9 +6,6 @@
 import type { KeyRange } from "../interfaces/tables.ts";
 import { compareText } from "../codec/text.ts";
 
-/** A part with more keys is divided. */
-const MAX_KEYS = 256;
-
 /** The keys from `first` on, up to the first key of the next part. */
 interface Part<Value> {
   readonly first: string;
@@ -20,7 +17,13 @@ interface Part<Value> {
 export class HashedRanges<Value> {
   /** In ascending order. The first part begins with the empty string. */
   readonly #parts: Part<Value>[] = [newPart("")];
+  readonly #maxKeys: number;
   #size = 0;
+
+  /** A part with more than `maxKeys` keys is divided. */
+  constructor(maxKeys: number) {
+    this.#maxKeys = maxKeys;
+  }
 
   /** Number of keys. */
   get size(): number {
@@ -41,7 +44,7 @@ export class HashedRanges<Value> {
     part.values.set(key, value);
     if (part.values.size === size) return former;
     this.#size += 1;
-    if (size === MAX_KEYS) this.#divide(at, part);
+    if (size === this.#maxKeys) this.#divide(at, part);
     return undefined;
   }
 
@@ -55,9 +58,9 @@ export class HashedRanges<Value> {
 
   /** Returns an empty map that is already divided for similar keys. */
   successor(): HashedRanges<Value> {
-    const next = new HashedRanges<Value>();
+    const next = new HashedRanges<Value>(this.#maxKeys);
     for (const { first, values } of this.#parts)
-      if (first !== "" && values.size > MAX_KEYS / 4) next.#parts.push(newPart(first));
+      if (first !== "" && values.size > this.#maxKeys / 4) next.#parts.push(newPart(first));
     return next;
   }
 

@@ -12,6 +12,8 @@ import type { Answered, Applied } from "../../raft/interfaces/results.ts";
 import { format } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { orReject } from "../../raft/util/promises.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import {
   encodeCommand,
   encodeJobPack,
@@ -46,6 +48,7 @@ export interface KvRead<Value = KvValue> extends Lifetime {
  * after their signal has aborted. They reject like those of a `KvClient`.
  */
 export interface StoreCalls {
+  readonly bounds: StoreBounds;
   /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
   readonly timeline: string;
   /** Whether any member has ever answered. */
@@ -106,6 +109,7 @@ function mayBeEarly(calls: Calls, item: unknown): boolean {
 export function storeCalls(
   calls: Calls,
   encode: (command: KvCommand) => Uint8Array = encodeCommand,
+  bounds: StoreBounds = STORE_BOUNDS,
 ): StoreCalls {
   const loop = loopOf(calls.settings.clock);
   const deliver = <Value>({ type }: KvCommand | MachineQuery, value: Value) =>
@@ -143,6 +147,7 @@ export function storeCalls(
     return answered;
   };
   return {
+    bounds,
     get timeline() {
       return calls.timeline;
     },

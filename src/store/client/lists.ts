@@ -52,16 +52,13 @@ export interface KvListedLock extends Omit<LockEntry, "since"> {
   readonly durationMs: number;
 }
 
-/** Maximum number of items that are requested at a time. */
-const PAGE = 1000;
-
 const listRules = { ...readRules, limit: integer(1) };
 
 export function listQueues(
   calls: StoreCalls,
   options: ListOptions,
 ): Promise<readonly KvListedQueue[]> {
-  return readPages(options, async (after: string | undefined, limit, rest) => {
+  return readPages(calls, options, async (after: string | undefined, limit, rest) => {
     const { queues } = (await calls.ask({ type: "queues", after, limit }, rest)).answer;
     return [queues.map(listedQueue), queues[limit - 1]?.name];
   });
@@ -71,7 +68,7 @@ export function listSchedules(
   calls: StoreCalls,
   options: ListOptions,
 ): Promise<readonly KvListedSchedule[]> {
-  return readPages(options, async (after: string | undefined, limit, rest) => {
+  return readPages(calls, options, async (after: string | undefined, limit, rest) => {
     const { schedules } = (await calls.ask({ type: "schedules", after, limit }, rest)).answer;
     return [schedules.map(listedSchedule), schedules[limit - 1]?.name];
   });
@@ -81,7 +78,7 @@ export function listSubscriptions(
   calls: StoreCalls,
   options: ListOptions,
 ): Promise<readonly Subscription[]> {
-  return readPages(options, async (after: string | undefined, _, rest) => {
+  return readPages(calls, options, async (after: string | undefined, _, rest) => {
     const { subscriptions } = (await calls.ask({ type: "subscriptions", after }, rest)).answer;
     return [subscriptions, subscriptions.at(-1)?.topic];
   });
@@ -93,12 +90,17 @@ export async function listLocks(
 ): Promise<readonly KvListedLock[]> {
   checkOptions(options, { ...listRules, name: nameRule });
   const { name, ...others } = options;
-  const locks = await readPages(others, async (after: RequestId | undefined, limit, rest) => {
-    const { entries, time } = (await calls.ask({ type: "locks", name, after, limit }, rest)).answer;
-    const last = entries[limit - 1];
-    const next = last && { name: last.name, lease: last.lease, request: last.request };
-    return [entries.map((entry) => listedLock(entry, time)), next];
-  });
+  const locks = await readPages(
+    calls,
+    others,
+    async (after: RequestId | undefined, limit, rest) => {
+      const { entries, time } = (await calls.ask({ type: "locks", name, after, limit }, rest))
+        .answer;
+      const last = entries[limit - 1];
+      const next = last && { name: last.name, lease: last.lease, request: last.request };
+      return [entries.map((entry) => listedLock(entry, time)), next];
+    },
+  );
   return locks.toSorted((a, b) => compareText(a.name, b.name) || a.index - b.index);
 }
 
@@ -106,7 +108,7 @@ export async function listLeases(
   calls: StoreCalls,
   options: ListOptions,
 ): Promise<readonly KvListedLease[]> {
-  const all = await readPages(options, async (after: number | undefined, limit, rest) => {
+  const all = await readPages(calls, options, async (after: number | undefined, limit, rest) => {
     const { leases } = (await calls.ask({ type: "leases", after, limit }, rest)).answer;
     return [leases, leases.at(-1)?.id];
   });
@@ -121,6 +123,7 @@ type ReadPage<Item, Position> = (
 ) => Promise<readonly [items: readonly Item[], last: Position | undefined]>;
 
 export async function readPages<Item, Position>(
+  { bounds }: Pick<StoreCalls, "bounds">,
   options: ListOptions,
   read: ReadPage<Item, Position>,
 ): Promise<readonly Item[]> {
@@ -129,7 +132,11 @@ export async function readPages<Item, Position>(
   const items: Item[] = [];
   let after: Position | undefined;
   do {
-    const [page, last] = await read(after, Math.min(PAGE, limit - items.length), rest);
+    const [page, last] = await read(
+      after,
+      Math.min(bounds.itemsPerPart, limit - items.length),
+      rest,
+    );
     items.push(...page);
     after = last;
   } while (after !== undefined && items.length < limit);

@@ -5,15 +5,12 @@ import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/board.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
-/** Maximum size of the kept values, with their keys and `ENTRY_LENGTH` for each. */
-const MAX_KEPT_LENGTH = 16 * 2 ** 20;
+/** Each kept value counts as so much longer. */
 const ENTRY_LENGTH = 160;
-
-/** Maximum number of unanswered requests. With `MAX_OWN_LENGTH`, their values have at most 64 MiB. */
-const MAX_UNANSWERED = 1024;
 
 /** Time in milliseconds for which the member keeps a read lease after a read has wanted it. */
 const WANTED_MS = 1000;
@@ -49,6 +46,7 @@ export class OwnMember {
   readonly #clock: Clock;
   readonly #port: Port<readonly OwnRequest[], OwnAnswers>;
   readonly #patienceMs: number;
+  readonly #bounds: StoreBounds;
   readonly #timer: DeadlineTimer;
   /** The requests for which a call waits, oldest first. */
   readonly #asked = new Map<number, Asked>();
@@ -70,7 +68,9 @@ export class OwnMember {
     board: Board,
     port: Port<readonly OwnRequest[], OwnAnswers>,
     patienceMs: number,
+    bounds: StoreBounds,
   ) {
+    this.#bounds = bounds;
     this.board = board;
     this.#clock = clock;
     this.#port = port;
@@ -110,7 +110,7 @@ export class OwnMember {
     const value = found.safeUntil === 0 ? undefined : found.value;
     const length = ENTRY_LENGTH + key.length + (value === undefined ? 0 : lengthOf(value));
     this.#recentLength += length;
-    if (2 * this.#recentLength > MAX_KEPT_LENGTH) {
+    if (2 * this.#recentLength > this.#bounds.ownValuesLength) {
       this.#former = this.#recent;
       this.#recent = new Map();
       this.#recentLength = length;
@@ -131,7 +131,8 @@ export class OwnMember {
   ): Promise<Found | undefined> | undefined {
     const at = this.#clock.now();
     const deadline = at + this.#patienceMs;
-    const isAvailable = !this.#isLate && !this.#isClosed && this.#unanswered < MAX_UNANSWERED;
+    const isAvailable =
+      !this.#isLate && !this.#isClosed && this.#unanswered < this.#bounds.ownRequests;
     // The call must have time left for another way.
     if (!isAvailable || deadline + this.#patienceMs > callDeadline) return undefined;
     const id = (this.#lastId += 1);

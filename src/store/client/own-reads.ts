@@ -71,7 +71,7 @@ export class OwnReads implements Shortcuts {
   /** Uses one start of the member. Returns a function that must be called when it has ended; see `OwnMember.close`. */
   attach(board: Board, port: Port<readonly OwnRequest[], OwnAnswers>): () => void {
     const patienceMs = this.#calls.settings.attemptTimeoutMs / 4;
-    const member = new OwnMember(this.#clock, board, port, patienceMs);
+    const member = new OwnMember(this.#clock, board, port, patienceMs, this.#store.bounds);
     this.#member = member;
     return () => {
       if (this.#member === member) this.#member = undefined;

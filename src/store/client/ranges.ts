@@ -5,7 +5,6 @@ import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import { checkOptions, format } from "../../raft/util/check-options.ts";
-import { MAX_RANGE_LIMIT } from "../protocol/keys.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
 import type { KvEntry } from "../protocol/results.ts";
@@ -35,7 +34,9 @@ export function scanRange(
   range: ScanOptions,
   options: ReadOptions | undefined,
 ): AsyncIterableIterator<KvEntry<KvValue>> {
-  return allPages(range, MAX_RANGE_LIMIT, (page) => readRange(store, base, page, options));
+  return allPages(range, store.bounds.itemsPerPart, (page) =>
+    readRange(store, base, page, options),
+  );
 }
 
 /** Deletes all parts of a prefix. Returns the number of keys. */
@@ -74,7 +75,7 @@ export async function deletePart(
       "RAFT_INVALID_COMMAND",
       `the prefix must be a text that is not empty, not ${format(prefix)}`,
     );
-  const query = rangeQuery({ prefix, after, limit: MAX_RANGE_LIMIT }, base);
+  const query = rangeQuery({ prefix, after, limit: store.bounds.itemsPerPart }, base);
   const { entries, more } = (await store.ask(query, { ...options, consistency: "linearizable" }))
     .answer;
   const then = entries.map(({ key }) => ({ type: "delete", key }) as const);

@@ -18,6 +18,8 @@ import {
   spreadGroup,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { KvMachine } from "./state-machine.ts";
 import { canWait, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import type { KvResult } from "../protocol/commands.ts";
@@ -86,17 +88,22 @@ export function kvStore(options: KvStoreOptions = {}): KvStore {
   return storeOfBuild(FORMAT_VERSION, options);
 }
 
-/** Like `kvStore`, for a build that supports the format versions up to `formatVersion`. Tests create other builds with it. */
-export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}): KvStore {
+/** Like `kvStore`, for a build that supports the format versions up to `formatVersion`, and has these limits. Tests create other builds with it. */
+export function storeOfBuild(
+  formatVersion: number,
+  options: KvStoreOptions = {},
+  limits: StoreBounds = STORE_BOUNDS,
+): KvStore {
   checkOptions(options, rules);
   const {
     machines = [],
     commandTimeoutMs = 200,
     runCommands = runWithTimeLimit,
-    watchHistoryBytes,
+    watchHistoryBytes: historyBytes = limits.historyBytes,
     ...server
   } = options;
   const { tables = memoryTables(), clock = systemClock } = server;
+  const bounds = { ...limits, historyBytes };
   const byName = new Map(machines.map((each) => [each.name, each]));
   throwIfInvalid(
     duplicatesIn(
@@ -105,18 +112,19 @@ export function storeOfBuild(formatVersion: number, options: KvStoreOptions = {}
     ),
   );
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
-  const machine = new KvMachine(tables, { formatVersion, clock, watchHistoryBytes });
+  const machine = new KvMachine(tables, { formatVersion, clock, bounds });
   const deployment = new Deployment(machines, machine);
   machine.label = deployment.label;
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },
     {
+      bounds,
       canWait,
       isProvisional: (result) => result === AGAIN,
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
       serverOf(host) {
-        const runner = { host, machines: byName, clock, timeLimit, deployment };
+        const runner = { host, machines: byName, clock, timeLimit, deployment, bounds };
         const queries = new QueryRunner(runner);
         return {
           rights: storeRights,

@@ -4,19 +4,19 @@ import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 
-export const MAX_SCANS = 8;
-
 /** A query that is cancelled after it was woken does not pass on its turn. So the next ones are also woken after this many milliseconds. */
 const RECHECK_MS = 50;
 
 export class Scans {
   readonly #clock: Clock;
+  readonly #max: number;
   #running = 0;
   /** The queries that wait, each with the function that starts it. */
   readonly #waiting = new Map<Wait, () => unknown>();
   #timer: Timer | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, max: number) {
+    this.#max = max;
     this.#clock = clock;
   }
 
@@ -26,7 +26,7 @@ export class Scans {
   }
 
   #start<Answer>(scan: () => Answer): Answer | Wait {
-    if (this.#running === MAX_SCANS) return this.#wait(scan);
+    if (this.#running === this.#max) return this.#wait(scan);
     const answer = scan();
     const end = (): void => {
       this.#running -= 1;
@@ -62,7 +62,7 @@ export class Scans {
     } else
       this.#timer ??= this.#clock.setTimer(RECHECK_MS, () => {
         this.#timer = undefined;
-        this.#wake(MAX_SCANS - this.#running);
+        this.#wake(this.#max - this.#running);
       });
   }
 }

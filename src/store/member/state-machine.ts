@@ -25,6 +25,8 @@ import { loadWhenOpen } from "../../raft/tables/load-when-open.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
 import { isPromise, runSteps } from "../../raft/util/promises.ts";
 import type { Steps } from "../../raft/util/promises.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import {
   adviceFor,
   callsIn,
@@ -93,9 +95,6 @@ import type { Execute } from "../state/jobs/jobs.ts";
 /** Maximum time between two commands in milliseconds while something can expire. */
 const MAX_IDLE_MS = 60_000;
 
-/** Number of things that expire before the event loop handles other events. */
-const EXPIRED_PER_TURN = 500;
-
 /** The text is replicated as the reason of a failed job. */
 const FOREIGN_LEASE = "an application may not give a key the lease of another client";
 
@@ -121,7 +120,7 @@ interface MachineOptions {
   /** The highest format version that this build supports. */
   readonly formatVersion?: number | undefined;
   readonly clock?: Clock | undefined;
-  readonly watchHistoryBytes?: number | undefined;
+  readonly bounds?: StoreBounds;
 }
 
 /**
@@ -169,12 +168,16 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
 
   constructor(
     tables: Tables = memoryTables(),
-    { formatVersion = FORMAT_VERSION, clock = systemClock, watchHistoryBytes }: MachineOptions = {},
+    {
+      formatVersion = FORMAT_VERSION,
+      clock = systemClock,
+      bounds = STORE_BOUNDS,
+    }: MachineOptions = {},
   ) {
     this.#clock = clock;
     const notifier = this.#notifier;
-    this.#watches = new Watches(clock, watchHistoryBytes);
-    this.#tables = new UndoableTables(tables, () => this.#pause());
+    this.#watches = new Watches(clock, bounds);
+    this.#tables = new UndoableTables(tables, () => this.#pause(), bounds);
     this.#format = new Format(this.#tables, formatVersion);
     this.versions = new VersionsInForce(this.#tables);
     this.#deadlines = new Deadlines(this.#tables);
@@ -183,9 +186,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#keys = new Keys(this.#tables, this.#deadlines, this.#leases, this.#format, (key) =>
       this.#views.keep(key),
     );
-    this.#views = new Views(this.#keys.table);
+    this.#views = new Views(this.#keys.table, bounds.viewsLength);
     this.#expiries = this.#keys.expiries;
-    this.#scans = new Scans(clock);
+    this.#scans = new Scans(clock, bounds.scans);
     this.#overdueReads = new OverdueReads(this.#expiries, this.#scans, clock);
     this.#jobs = new Jobs(
       this.#tables,
@@ -673,7 +676,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   /** Lets the event loop handle other events from time to time, because very many things can expire at the same moment. */
   #onExpired(): Promise<void> | undefined {
     this.#expired += 1;
-    if (this.#expired % EXPIRED_PER_TURN !== 0) return this.#tables.makeRoom();
+    if (this.#expired % this.#tables.bounds.expiredPerTurn !== 0) return this.#tables.makeRoom();
     this.#reportChanges();
     return this.#pause();
   }

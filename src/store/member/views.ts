@@ -11,8 +11,7 @@ import type { Keys } from "../state/keys.ts";
 /** Maximum length of the former keys and values of a view, in bytes or characters. */
 const MAX_LENGTH = 16 * 2 ** 20;
 
-/** The same for all views together. They share the values, but each needs some memory for each key. */
-const MAX_LENGTH_OF_ALL = 2 * MAX_LENGTH;
+/** Views share the values, but each needs this much memory for each key. */
 const KEPT_KEY_LENGTH = 48;
 
 export class Views {
@@ -21,10 +20,13 @@ export class Views {
   readonly #open = new Map<View, number>();
   /** Total length of all that views have kept so far. */
   #keptLength = 0;
+  readonly #maxLength: number;
   /** The last view of each machine. Queries share it until a key changes. */
   readonly #latest = new Map<string, View>();
 
-  constructor(table: Keys["table"]) {
+  /** `maxLength` limits what all views keep together. */
+  constructor(table: Keys["table"], maxLength: number) {
+    this.#maxLength = maxLength;
     this.#table = table;
   }
 
@@ -51,7 +53,7 @@ export class Views {
     for (const view of views) view.keep(key, value, length);
     this.#keptLength += length + views.length * KEPT_KEY_LENGTH;
     for (const [view, start] of this.#open) {
-      if (this.#keptLength - start <= MAX_LENGTH_OF_ALL) return;
+      if (this.#keptLength - start <= this.#maxLength) return;
       view.fail(
         rejection("RAFT_OVERLOADED", "too much has changed while many queries were running"),
       );

@@ -1,5 +1,6 @@
 /** The metrics of queues and of two-phase commit, which are not made from events, but read from the store. */
 
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { QueueStatus } from "../protocol/jobs.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import { Metric } from "./prometheus.ts";
@@ -67,7 +68,10 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
     bytes += Math.max(MAX_RANGE_BYTES, lengthOf(entries[0]?.value ?? ""));
     return { answer: { entries, more: more && bytes < MAX_BYTES } };
   };
-  const all = await readDecided({ ask: ask as StoreCalls["ask"] }, { limit: MAX_TRANSACTIONS });
+  const all = await readDecided(
+    { ask: ask as StoreCalls["ask"], bounds: STORE_BOUNDS },
+    { limit: MAX_TRANSACTIONS },
+  );
   const unfinished = new Metric(
     "gauge",
     "quorate_two_phase_unfinished",

@@ -3,16 +3,16 @@
 import type { Table } from "../../raft/interfaces/tables.ts";
 import type { Steps } from "../../raft/util/promises.ts";
 
-const MAX_IN_MEMORY = 1000;
-
 /** It is empty between two commands, and undoing an attempt does not change it. */
 export class Agenda {
   readonly #names = new Set<string>();
+  readonly #maxInMemory: number;
   readonly #others: Table<true>;
   /** No name in the table comes before this one. `undefined` if the table is empty. */
   #first: string | undefined;
 
-  constructor(others: Table<true>) {
+  constructor(others: Table<true>, maxInMemory: number) {
+    this.#maxInMemory = maxInMemory;
     this.#others = others;
   }
 
@@ -21,7 +21,7 @@ export class Agenda {
   }
 
   add(name: string): void {
-    if (this.#names.size < MAX_IN_MEMORY || this.#names.has(name))
+    if (this.#names.size < this.#maxInMemory || this.#names.has(name))
       return void this.#names.add(name);
     this.#others.set(name, true);
     this.#first = "";
@@ -39,7 +39,7 @@ export class Agenda {
   async #load(start: string): Promise<void> {
     for await (const [name] of this.#others.range({ start })) {
       this.#first = name;
-      if (this.#names.size === MAX_IN_MEMORY) return;
+      if (this.#names.size === this.#maxInMemory) return;
       this.#names.add(name);
       this.#others.delete(name);
     }

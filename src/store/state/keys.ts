@@ -1,7 +1,7 @@
 /** The keys of the store: an ordered map from keys to values, each with the log index of its last write. */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { Table } from "../../raft/interfaces/tables.ts";
 import type { KvChange } from "../protocol/changes.ts";
 import type { KeyItem } from "../protocol/commands.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
@@ -165,9 +165,6 @@ interface KeyExpiry {
   readonly end?: number | undefined;
 }
 
-/** A read looks at so many overdue keys. If there are more, it waits in any case. */
-const MAX_OVERDUE = 1000;
-
 /** Key of the only record in the table of the total. Without a record, the total is 0. */
 const TOTAL = "total";
 
@@ -178,6 +175,7 @@ export class Expiries {
   readonly ends: Deadlines;
   readonly #expiries: Table<KeyExpiry>;
   readonly #totals: Table<number>;
+  readonly #maxOverdue: number;
   readonly #deadlines: Deadlines;
   readonly #leases: Leases;
   readonly #format: Pick<Format, "version">;
@@ -185,7 +183,7 @@ export class Expiries {
   #total = 0;
 
   constructor(
-    tables: Tables,
+    tables: UndoableTables,
     deadlines: Deadlines,
     leases: Leases,
     format: Pick<Format, "version">,
@@ -193,7 +191,8 @@ export class Expiries {
     this.#format = format;
     this.#expiries = tables.table("key-expiries", plainCodec());
     this.#totals = tables.table("key-expiry-totals", plainCodec());
-    this.wallTime = new WallTime(tables);
+    this.#maxOverdue = tables.bounds.overdueKeys;
+    this.wallTime = new WallTime(tables, tables.bounds.wallPeriods);
     this.ends = new Deadlines(tables, "key-ends");
     this.#deadlines = deadlines;
     this.#leases = leases;
@@ -243,7 +242,7 @@ export class Expiries {
   async hasOverdue(isRead: (key: string) => boolean, wallTime: number): Promise<boolean> {
     let count = 0;
     for await (const { id } of this.ends.due(wallTime))
-      if (isRead(id) || (count += 1) > MAX_OVERDUE) return true;
+      if (isRead(id) || (count += 1) > this.#maxOverdue) return true;
     return false;
   }
 

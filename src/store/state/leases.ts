@@ -4,7 +4,8 @@
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { Table } from "../../raft/interfaces/tables.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
 import type { Sender } from "../protocol/commands.ts";
 import type {
   AnswerOfLeases,
@@ -17,12 +18,7 @@ import type { Format } from "./format.ts";
 import { timeAfter } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
-
-/** Maximum number of keys, locks and waiting requests that belong to one lease. */
-export const MAX_REFERENCES = 20_000;
-
-/** Maximum number of gaps between the request numbers that were used. */
-export const MAX_GAPS = 64;
+import type { UndoableTables } from "./undoable-tables.ts";
 
 /** Maximum `epoch` of a lease, because a wall clock can be wrong. All later moments are valid dates, too. */
 const MAX_EPOCH = 2 ** 52;
@@ -59,9 +55,11 @@ export class Leases {
   readonly #leases: Table<Lease>;
   readonly #references: Table<true>;
   readonly #deadlines: Deadlines;
+  readonly #bounds: StoreBounds;
   readonly #format: Pick<Format, "version">;
 
-  constructor(tables: Tables, deadlines: Deadlines, format: Pick<Format, "version">) {
+  constructor(tables: UndoableTables, deadlines: Deadlines, format: Pick<Format, "version">) {
+    this.#bounds = tables.bounds;
     this.#format = format;
     this.#leases = tables.table("leases", plainCodec());
     this.#references = tables.table("lease-references", keyOnlyCodec);
@@ -129,7 +127,7 @@ export class Leases {
   useNumber(id: LogIndex, number: number): boolean {
     const lease = this.#leases.get(String(id));
     if (lease === undefined || hasNumber(lease.usedNumbers, number)) return false;
-    this.#leases.set(String(id), { ...lease, usedNumbers: withNumber(lease.usedNumbers, number) });
+    this.#leases.set(String(id), { ...lease, usedNumbers: this.#withNumber(lease, number) });
     return true;
   }
 
@@ -145,8 +143,8 @@ export class Leases {
     const lease = this.#leases.get(String(id));
     if (lease === undefined) return "lost";
     if (hasNumber(lease.usedNumbers, number)) return "used";
-    const usedNumbers = withNumber(lease.usedNumbers, number);
-    const isFull = lease.references === MAX_REFERENCES;
+    const usedNumbers = this.#withNumber(lease, number);
+    const isFull = lease.references === this.#bounds.leaseReferences;
     const references = isFull ? lease.references : lease.references + 1;
     this.#leases.set(String(id), { ...lease, references, usedNumbers });
     if (isFull) return "full";
@@ -165,7 +163,7 @@ export class Leases {
     if (lease === undefined) return "lost";
     const key = `${id}/${kind}/${reference}`;
     if (this.#references.get(key) !== undefined) return "ok";
-    if (lease.references === MAX_REFERENCES) return "full";
+    if (lease.references === this.#bounds.leaseReferences) return "full";
     this.#references.set(key, true);
     this.#leases.set(String(id), { ...lease, references: lease.references + 1 });
     return "ok";
@@ -201,7 +199,7 @@ export class Leases {
       const id = Number(key);
       leases.push({ id, host, process, ttlMs, ...(await this.#countReferences(id)) });
       counted += references;
-      if (leases.length === limit || counted >= MAX_REFERENCES) break;
+      if (leases.length === limit || counted >= this.#bounds.leaseReferences) break;
     }
     return { type: "leases", leases };
   }
@@ -216,11 +214,11 @@ export class Leases {
     // The character after "/" is "0".
     return this.#references.range({ start: `${id}/`, end: `${id}0` });
   }
-}
 
-function withNumber(used: NumberSet, number: number): NumberSet {
-  const numbers = withNumbers(used, number, number + 1);
-  return numbers.length <= 2 * (MAX_GAPS + 1) ? numbers : withoutLowestGap(numbers);
+  #withNumber({ usedNumbers }: Lease, number: number): NumberSet {
+    const numbers = withNumbers(usedNumbers, number, number + 1);
+    return numbers.length <= 2 * (this.#bounds.leaseGaps + 1) ? numbers : withoutLowestGap(numbers);
+  }
 }
 
 function deadlineOf(id: LogIndex, { deadline }: Lease): Deadline {

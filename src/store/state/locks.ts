@@ -40,9 +40,6 @@ export interface Lock extends LinkedList {
 /** A request that holds a lock or waits for it. */
 export interface LockRequest extends Omit<LockEntry, "host" | "process">, Readonly<Links> {}
 
-/** Maximum number of requests that wait for one lock. */
-export const MAX_WAITERS = 10_000;
-
 type NewRequest = Omit<LockRequest, "token" | keyof Links>;
 
 const NO_LINKS: Links = { previous: undefined, next: undefined };
@@ -100,7 +97,8 @@ export class Locks {
     this.#append(lock, wanted);
     this.#grantNext(name, lock, moment);
     const state = this.state(command);
-    if (state.status !== "waiting" || (wait && lock.waiters <= MAX_WAITERS)) return state;
+    if (state.status !== "waiting" || (wait && lock.waiters <= this.#tables.bounds.lockWaiters))
+      return state;
     this.#release(command, moment);
     return { status: wait ? "overloaded" : "taken" };
   }

@@ -9,16 +9,14 @@
 import type { KeyRange, Table, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { splitPath } from "../../raft/tables/records.ts";
 import type { Steps } from "../../raft/util/promises.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { Agenda } from "./agenda.ts";
 import { bytesCodec, keyOnlyCodec } from "./record-codecs.ts";
 
-/** A command pauses after it has read or changed so many bytes. */
-const BYTES_PER_TURN = 4 * 2 ** 20;
-
-/** Maximum number of drafts, because their size is only counted when they are saved. */
-const MAX_DRAFTS = 256;
-
 export class UndoableTables implements Tables {
+  /** The limits for all parts of the state. */
+  readonly bounds: StoreBounds;
   readonly #tables: Tables;
   readonly #pause: () => Promise<void>;
   readonly #log: UndoLog;
@@ -30,7 +28,8 @@ export class UndoableTables implements Tables {
   #usedAtTurn = 0;
 
   /** `pause` lets the event loop handle other events. */
-  constructor(tables: Tables, pause: () => Promise<void>) {
+  constructor(tables: Tables, pause: () => Promise<void>, bounds: StoreBounds = STORE_BOUNDS) {
+    this.bounds = bounds;
     this.#tables = tables;
     this.#pause = pause;
     this.#log = new UndoLog(tables);
@@ -62,7 +61,7 @@ export class UndoableTables implements Tables {
 
   /** Returns a set for names that a command must look at before it ends. `table` is the name of a table for those that do not fit into memory. */
   agenda(table: string): Agenda {
-    return new Agenda(this.#tables.table(table, keyOnlyCodec));
+    return new Agenda(this.#tables.table(table, keyOnlyCodec), this.bounds.agendaNames);
   }
 
   /** Must be called at the start of each batch. */
@@ -78,10 +77,11 @@ export class UndoableTables implements Tables {
 
   /** Frees memory if necessary, and then returns a promise for which the caller must wait. The caller must hold no draft, because they may be saved. */
   makeRoom(): Promise<void> | undefined {
-    if (this.#open.count > MAX_DRAFTS) this.save();
+    if (this.#open.count > this.bounds.drafts) this.save();
     const { memory } = this.#tables;
     if (memory === undefined) return undefined;
-    if (!memory.isFull && memory.usedBytes - this.#usedAtTurn < BYTES_PER_TURN) return undefined;
+    if (!memory.isFull && memory.usedBytes - this.#usedAtTurn < this.bounds.bytesPerTurn)
+      return undefined;
     this.save();
     this.#log.moveToTable();
     this.begin();

@@ -9,9 +9,6 @@ import { plainCodec } from "./record-codecs.ts";
 /** Key of the records. There is no origin while the clocks do not agree. */
 const ORIGIN = "origin";
 
-/** Maximum number of periods. Each election begins one, because the cluster time stands still for a moment. */
-const MAX_PERIODS = 256;
-
 /** The origin that holds from a cluster time on. */
 type Period = readonly [from: number, origin: number];
 
@@ -24,10 +21,12 @@ interface History {
 export class WallTime {
   readonly #table: Table<number>;
   readonly #histories: Table<History>;
+  readonly #maxPeriods: number;
   #origin: number | undefined;
   #history: History | undefined;
 
-  constructor(tables: Tables) {
+  constructor(tables: Tables, maxPeriods: number) {
+    this.#maxPeriods = maxPeriods;
     this.#table = tables.table("wall-time", plainCodec());
     this.#histories = tables.table("wall-time-history", plainCodec());
   }
@@ -69,14 +68,17 @@ export class WallTime {
     this.#history =
       origin === undefined
         ? { periods, unknownSince }
-        : { periods: withinLimit([...periods, [unknownSince, origin]]), unknownSince: undefined };
+        : {
+            periods: withinLimit([...periods, [unknownSince, origin]], this.#maxPeriods),
+            unknownSince: undefined,
+          };
     this.#histories.set(ORIGIN, this.#history);
   }
 }
 
 /** Drops the past period whose origin differs least from the one before it. So dates move as little as possible. */
-function withinLimit(periods: readonly Period[]): readonly Period[] {
-  if (periods.length <= MAX_PERIODS) return periods;
+function withinLimit(periods: readonly Period[], max: number): readonly Period[] {
+  if (periods.length <= max) return periods;
   const steps = periods
     .slice(1, -1)
     .map(([, origin], at) => Math.abs(origin - (periods[at]?.[1] ?? 0)));

@@ -249,11 +249,11 @@ export class Records {
 
 /** Returns the records that say "committed", by default those of all names. */
 export function readDecided(
-  store: Pick<StoreCalls, "ask">,
+  store: Pick<StoreCalls, "ask" | "bounds">,
   options: ListOptions,
   prefix: string = PREFIX,
 ): Promise<readonly Decided[]> {
-  return readPages(options, async (after: string | undefined, limit, rest) => {
+  return readPages(store, options, async (after: string | undefined, limit, rest) => {
     const range = { start: after ?? prefix, end: `${prefix}~`, limit, reverse: false };
     const { entries, more } = (await store.ask({ type: "range", ...range }, rest)).answer;
     const page = entries.flatMap((entry) => decidedIn(entry.key, entry) ?? []);

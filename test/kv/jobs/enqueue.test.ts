@@ -1,7 +1,7 @@
 /** Tests of the operations that add jobs, and of the commands for people. */
 
 import { expect, test } from "vitest";
-import { MAX_SUBSCRIPTIONS } from "../../../src/store/state/jobs/jobs.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { QueueStore } from "../support/queue-store.ts";
@@ -126,7 +126,7 @@ test("a topic has at most 100 queues", async () => {
   const store = new QueueStore();
   const subscribe = async (queue: string, isSubscribed: boolean = true): Promise<string> =>
     (await store.store.apply({ type: "subscribe", topic: "t", queue, isSubscribed })).status;
-  for (let queue = 0; queue < MAX_SUBSCRIPTIONS; queue += 1)
+  for (let queue = 0; queue < STORE_BOUNDS.subscriptions; queue += 1)
     expect(await subscribe(`${queue}`)).toBe("ok");
   expect(await subscribe("q")).toBe("full");
   expect(await subscribe("7")).toBe("ok");

@@ -1,10 +1,10 @@
 /** Tests of schedules and appointments, with a leader whose wall clock the test sets. */
 
 import { expect, test } from "vitest";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import type { SetScheduleCommand } from "../../../src/store/protocol/schedules.ts";
-import { MAX_SCHEDULES } from "../../../src/store/state/jobs/schedules.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { countingTables } from "../support/counting-tables.ts";
 import { QueueStore } from "../support/queue-store.ts";
@@ -278,7 +278,7 @@ test("a leader whose state was just loaded checks 100 schedules at a time, becau
 
 test("there are at most 10,000 schedules", async () => {
   const store = new ScheduledStore();
-  for (let n = 0; n < MAX_SCHEDULES; n += 1) await store.schedule({ name: `${n}` });
+  for (let n = 0; n < STORE_BOUNDS.schedules; n += 1) await store.schedule({ name: `${n}` });
   expect(await store.schedule({ name: "more" })).toBe("full");
   expect(await store.schedule({ name: "0", data: "2" })).toBe("ok");
   await store.store.apply({ type: "delete-schedule", name: "0" });

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { MAX_GAPS, MAX_REFERENCES } from "../../../src/store/state/leases.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { Reference } from "../../../src/store/state/leases.ts";
 import { Coordination } from "../support/coordination.ts";
 
@@ -58,15 +58,17 @@ test("at most 20,000 things belong to a lease", async () => {
   const store = new Coordination();
   const lease = await store.grant();
   const attach = (reference: number): string => store.leases.attach(lease, "key", `${reference}`);
-  const results = Array.from({ length: MAX_REFERENCES }, (_, reference) => attach(reference));
+  const results = Array.from({ length: STORE_BOUNDS.leaseReferences }, (_, reference) =>
+    attach(reference),
+  );
   expect(new Set(results)).toEqual(new Set(["ok"]));
-  expect(attach(MAX_REFERENCES)).toBe("full");
+  expect(attach(STORE_BOUNDS.leaseReferences)).toBe("full");
   expect(attach(0)).toBe("ok");
   store.leases.detach(lease, "key", "0");
-  expect(attach(MAX_REFERENCES)).toBe("ok");
+  expect(attach(STORE_BOUNDS.leaseReferences)).toBe("ok");
   expect(store.leases.attachNew(lease, 1, { kind: "lock", reference: "1/a" })).toBe("full");
   expect(store.leases.useNumber(lease, 1)).toBe(false);
-  expect(await store.end(lease)).toHaveLength(MAX_REFERENCES);
+  expect(await store.end(lease)).toHaveLength(STORE_BOUNDS.leaseReferences);
 });
 
 test("a lease remembers a bounded number of gaps between request numbers", async () => {
@@ -74,8 +76,9 @@ test("a lease remembers a bounded number of gaps between request numbers", async
   const lease = await store.grant();
   const use = (number: number): boolean => store.leases.useNumber(lease, number);
   // Each odd number arrives late.
-  for (let number = 2; number <= 2 * MAX_GAPS; number += 2) expect(use(number)).toBe(true);
-  expect(use(2 * MAX_GAPS + 2)).toBe(true);
+  for (let number = 2; number <= 2 * STORE_BOUNDS.leaseGaps; number += 2)
+    expect(use(number)).toBe(true);
+  expect(use(2 * STORE_BOUNDS.leaseGaps + 2)).toBe(true);
   expect(use(1)).toBe(false);
   expect(use(3)).toBe(true);
 });

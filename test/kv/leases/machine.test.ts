@@ -1,8 +1,8 @@
 /** Tests of leases in the state machine, together with the keys and locks that belong to them. */
 
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { answerOf } from "../../support/waits.ts";
 import { expect, test } from "vitest";
-import { MAX_REFERENCES } from "../../../src/store/state/leases.ts";
 import type { LockMode, RequestState } from "../../../src/store/protocol/locks.ts";
 import { TestStore, turnsUntil } from "../support/test-store.ts";
 
@@ -122,7 +122,7 @@ test("a put with a lease to which 20,000 things belong changes nothing, and neit
   const store = new TestStore();
   const lease = { id: await grant(store) };
   const put = (key: string) => ({ type: "put", key, value: 1, lease }) as const;
-  for (let n = 0; n < MAX_REFERENCES - 1; n += 1) await store.apply(put(`k${n}`));
+  for (let n = 0; n < STORE_BOUNDS.leaseReferences - 1; n += 1) await store.apply(put(`k${n}`));
   const transaction = { type: "transaction", when: [], else: [] } as const;
   expect(await store.apply({ ...transaction, then: [put("a"), put("b")] })).toMatchObject({
     status: "aborted",

@@ -2,11 +2,10 @@ import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { TestDisk } from "../../tables/support.ts";
 import { TestStore } from "../support/test-store.ts";
-import { MAX_REFERENCES } from "../../../src/store/state/leases.ts";
 import type { RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
-import { MAX_WAITERS } from "../../../src/store/state/locks.ts";
 import { Coordination } from "../support/coordination.ts";
 import { countingTables } from "../support/counting-tables.ts";
 
@@ -210,18 +209,18 @@ test("a lock has at most 10,000 waiting requests, and each step touches few reco
   const counted = countingTables();
   const store = new Coordination(counted.tables);
   const requests: RequestId[] = [];
-  for (let each = 0; each <= MAX_WAITERS; each += 1) {
+  for (let each = 0; each <= STORE_BOUNDS.lockWaiters; each += 1) {
     const lease = each % 2 === 0 ? await store.grant() : store.index - 1;
     requests.push({ name: "l", lease, request: each + 1 });
     await store.acquire({ name: "l", lease, request: each + 1 });
   }
   const at = (position: number): RequestId => requests[position] ?? { ...late, request: 0 };
-  const late = { name: "l", lease: 1, request: MAX_WAITERS + 2 };
+  const late = { name: "l", lease: 1, request: STORE_BOUNDS.lockWaiters + 2 };
   expect(await store.acquire(late)).toEqual({ status: "overloaded" });
   for (const step of [
-    () => store.release(at(MAX_WAITERS / 2)),
+    () => store.release(at(STORE_BOUNDS.lockWaiters / 2)),
     () => store.release(at(0)),
-    () => store.acquire({ ...late, request: MAX_WAITERS + 3 }),
+    () => store.acquire({ ...late, request: STORE_BOUNDS.lockWaiters + 3 }),
   ]) {
     counted.accesses = 0;
     await step();
@@ -233,9 +232,9 @@ test("a lock has at most 10,000 waiting requests, and each step touches few reco
 
 test("a client that leaks locks is refused further ones, and loses them all with its lease", async () => {
   const [store, a, b] = await start();
-  for (let request = 1; request <= MAX_REFERENCES; request += 1)
+  for (let request = 1; request <= STORE_BOUNDS.leaseReferences; request += 1)
     await store.acquire({ name: `l${request}`, lease: a.lease, request });
-  const next = { ...a, request: MAX_REFERENCES + 1 };
+  const next = { ...a, request: STORE_BOUNDS.leaseReferences + 1 };
   expect(await store.acquire(next)).toEqual({ status: "overloaded" });
   await store.release({ name: "l2", lease: a.lease, request: 2 });
   expect((await store.acquire({ ...next, request: next.request + 1 })).status).toBe("granted");

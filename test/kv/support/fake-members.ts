@@ -16,6 +16,7 @@ import type { LockOptions } from "../../../src/store/client/locks.ts";
 import { register } from "../../../src/store/client/registry.ts";
 import type { KvRegistration, RegisterOptions } from "../../../src/store/client/registry.ts";
 import type { KvEvent } from "../../../src/store/client/watch.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { CommandType } from "../../../src/store/protocol/commands.ts";
@@ -141,6 +142,7 @@ export class FakeMembers {
 
 /** A client of the members, in a process of its own. */
 export class TestClient implements StoreCalls {
+  readonly bounds = STORE_BOUNDS;
   readonly timeline = "uid";
   readonly hasAnswered = true;
   readonly clock: ProcessClock;

@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../src/store/protocol/changes.ts";
 import type { Changes, KvChange, Selection } from "../../../src/store/protocol/changes.ts";
@@ -84,7 +85,11 @@ const step = fc.oneof(
 test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten", () => {
   let [complete, lost] = [0, 0];
   const property = fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-    const recent = new RecentChanges(MAX_BYTES, BLOCK_BYTES);
+    const recent = new RecentChanges({
+      ...STORE_BOUNDS,
+      historyBytes: MAX_BYTES,
+      historyBlockBytes: BLOCK_BYTES,
+    });
     const model = new NaiveChanges();
     let end = 0;
     for (const each of steps) {
@@ -166,7 +171,11 @@ describe("the size of an answer", () => {
 });
 
 test("a change stays intact until all changes of its log index are there, although their memory is used again later", () => {
-  const recent = new RecentChanges(MAX_BYTES, BLOCK_BYTES);
+  const recent = new RecentChanges({
+    ...STORE_BOUNDS,
+    historyBytes: MAX_BYTES,
+    historyBlockBytes: BLOCK_BYTES,
+  });
   const value = "x".repeat(BLOCK_BYTES / 3);
   const addMany = (index: number): void => {
     for (let n = 0; n < MAX_BYTES; n += 10) recent.add(put("other", value, index));

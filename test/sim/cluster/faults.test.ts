@@ -72,6 +72,7 @@ const ACTIONS: { readonly [Type in ActionType]: Extract<Action, { type: Type }> 
   "sync-fail": { type: "sync-fail", target: 0, downMs: 10 },
   "read-fail": { type: "read-fail", target: 0, downMs: 10 },
   "guard-fail": { type: "guard-fail", target: 0, downMs: 10 },
+  quota: { type: "quota", target: 0, level: "full", forMs: 500 },
   "disk-full": { type: "disk-full", target: 0, forMs: 500 },
   "bit-rot": { type: "bit-rot", target: 0, downMs: 10 },
   damage: { type: "damage", target: 0, how: "gone", records: "state", isBudgeted: true },

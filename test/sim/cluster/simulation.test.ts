@@ -12,7 +12,7 @@ const SHORT = { durationMs: 1500 };
 
 describe("runs without violations", () => {
   // Rule 86: L10 checks at the end of each run that no change of the members stays half done.
-  for (const profile of PROFILES.filter((each) => each !== "default")) {
+  for (const profile of PROFILES.filter((each) => each !== "default" && each !== "stopwatch")) {
     test(`runs of the profile "${profile}" have no violation`, async () => {
       // These seeds have few calls, but many faults. With the last two, clients also send random commands.
       for (const seed of [23, 76, 81]) {

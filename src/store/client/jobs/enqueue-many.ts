@@ -27,8 +27,7 @@ export interface KvEnqueued {
   readonly status: "added" | "updated";
 }
 
-/** Maximum number of jobs in a command, and their maximum size together. */
-const MAX_JOBS = 1_000;
+/** Maximum size of the jobs in a command. */
 const MAX_BYTES = 2 ** 20;
 
 const newJobRules = { data: anything, ...jobRules };
@@ -47,7 +46,7 @@ export async function enqueueMany(
   checkOptions(options, callRules);
   const added: KvEnqueued[] = [];
   try {
-    for (const then of partsOf(queue, jobs, ids)) {
+    for (const then of partsOf(queue, jobs, ids, calls.bounds.itemsPerPart)) {
       const command = { type: "transaction", when: [], then, else: [] } as const;
       const { index, result } = await calls.call(command, options);
       if (result.status === "aborted")
@@ -66,7 +65,12 @@ export async function enqueueMany(
 }
 
 /** Checks all jobs, and returns the operations of each command. */
-function partsOf(queue: Named, jobs: readonly NewJob[], ids: JobIds): EnqueueOperation[][] {
+function partsOf(
+  queue: Named,
+  jobs: readonly NewJob[],
+  ids: JobIds,
+  maxJobs: number,
+): EnqueueOperation[][] {
   const parts: EnqueueOperation[][] = [];
   let bytes = 0;
   for (const [at, job] of jobs.entries()) {
@@ -75,7 +79,7 @@ function partsOf(queue: Named, jobs: readonly NewJob[], ids: JobIds): EnqueueOpe
       const operation = jobOperation({ ...job, type: "enqueue", queue }, ids);
       const { length } = encodeCommand(operation);
       const last = parts.at(-1);
-      const fits = last !== undefined && last.length < MAX_JOBS && bytes + length <= MAX_BYTES;
+      const fits = last !== undefined && last.length < maxJobs && bytes + length <= MAX_BYTES;
       if (fits) last.push(operation);
       else parts.push([operation]);
       bytes = fits ? bytes + length : length;

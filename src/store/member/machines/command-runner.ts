@@ -43,15 +43,8 @@ import type { Task } from "./time-limit.ts";
 /** After this many conflicts of a call, the other commands of clients wait for its next run. */
 const CONFLICTS_BEFORE_HOLDING = 2;
 
-/** After this many conflicts, the client must send the call again. So its time limit ends the call. */
-const MAX_CONFLICTS = 20;
-
-/** Limits of the calls that wait for a run or are in flight. */
-const MAX_CALLS = 16_384;
+/** Maximum size of the calls that wait for a run or are in flight. */
 const MAX_CALL_BYTES = 16 * 2 ** 20;
-
-/** No call runs while the entries in flight have more bytes than this, because their writes are in memory. */
-const MAX_BYTES_IN_FLIGHT = 16 * 2 ** 20;
 
 interface Call extends Task {
   readonly from: ClientCommand;
@@ -97,7 +90,7 @@ export class CommandRunner implements Rewriter {
       return;
     }
     const calls = this.#waiting.length + this.#inFlight;
-    if (calls >= MAX_CALLS || this.#bytes > MAX_CALL_BYTES) {
+    if (calls >= this.#runner.bounds.machineCalls || this.#bytes > MAX_CALL_BYTES) {
       const error = rejection("RAFT_OVERLOADED", `${calls} calls of machines are waiting already`);
       return from.handler.failed(from.id, error);
     }
@@ -120,7 +113,8 @@ export class CommandRunner implements Rewriter {
       this.#writers.clear();
       this.#waiting.sort((left, right) => left.number - right.number);
     }
-    if (this.#isDraining || this.#isTurnDue || this.#bytesInFlight > MAX_BYTES_IN_FLIGHT) return;
+    const isFull = this.#bytesInFlight > this.#runner.bounds.effectsBytes;
+    if (this.#isDraining || this.#isTurnDue || isFull) return;
     if (this.#waiting.length === 0) return this.#release();
     this.#isTurnDue = true;
     // A local read runs while no `apply` does, and stops the node if it finds the state damaged.
@@ -258,7 +252,7 @@ export class CommandRunner implements Rewriter {
   #onConflict(call: Call): void {
     this.#isDraining = true;
     call.conflicts += 1;
-    if (call.conflicts > MAX_CONFLICTS) {
+    if (call.conflicts > this.#runner.bounds.conflicts) {
       const text = `other writes keep changing the keys that ${call.label} reads`;
       return this.#fail(call, rejection("RAFT_OVERLOADED", text));
     }

@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ClientHost } from "../../../raft/server/server.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import type { Machine } from "../../protocol/machines.ts";
 import type { Deployment } from "./deployment.ts";
@@ -14,4 +15,5 @@ export interface Runner {
   readonly deployment: Deployment;
   readonly clock: Clock;
   readonly timeLimit: TimeLimit;
+  readonly bounds: StoreBounds;
 }

@@ -7,7 +7,6 @@ import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { Reader } from "../../../raft/server/server.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
 import type { VisitQuery } from "../state-machine.ts";
-import { MAX_SCANS } from "../scans.ts";
 import type { View } from "../views.ts";
 import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
@@ -228,7 +227,7 @@ export class QueryRunner {
   async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
     // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
     await Promise.resolve();
-    if (this.#scans < MAX_SCANS) this.#scans += 1;
+    if (this.#scans < this.#runner.bounds.scans) this.#scans += 1;
     else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
     try {
       return await scan();

@@ -6,6 +6,8 @@
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import {
   indexAt,
   maxSizeOfChange,
@@ -15,15 +17,6 @@ import {
   writeChange,
 } from "../../protocol/changes.ts";
 import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
-
-/** Default for the maximum size of all recent changes in bytes. */
-const MAX_BYTES: number = 8 * 1024 * 1024;
-
-/** Size of a block in bytes. A search reads whole blocks, so they are small. */
-const BLOCK_BYTES: number = 64 * 1024;
-
-/** Number of bytes after which a search ends with the current log index, because the member does nothing else meanwhile. */
-const TARGET_SEARCH_BYTES: number = 1024 * 1024;
 
 /** Consecutive changes. */
 interface Block {
@@ -41,8 +34,7 @@ interface Found {
 }
 
 export class RecentChanges {
-  readonly #maxBytes: number;
-  readonly #blockBytes: number;
+  readonly #bounds: StoreBounds;
   #blocks: Block[] = [];
   /** Size of all blocks. */
   #bytes = 0;
@@ -54,9 +46,8 @@ export class RecentChanges {
   /** All changes up to this log index are known. */
   #end: LogIndex = 0;
 
-  constructor(maxBytes: number = MAX_BYTES, blockBytes: number = BLOCK_BYTES) {
-    this.#maxBytes = maxBytes;
-    this.#blockBytes = blockBytes;
+  constructor(bounds: StoreBounds = STORE_BOUNDS) {
+    this.#bounds = bounds;
   }
 
   get end(): LogIndex {
@@ -70,7 +61,7 @@ export class RecentChanges {
 
   /** Whether so much has changed since `mark` was taken that the changes from then could soon be forgotten. */
   isOld(mark: number): boolean {
-    return 2 * (this.#totalBytes - mark) > this.#maxBytes;
+    return 2 * (this.#totalBytes - mark) > this.#bounds.historyBytes;
   }
 
   add(change: KvChange): void {
@@ -118,7 +109,7 @@ export class RecentChanges {
         size = sizeAt(bytes, at);
         const index = indexAt(bytes, at);
         if (index <= after) continue;
-        if (searched > TARGET_SEARCH_BYTES && index > last) return { changes, end: last };
+        if (searched > this.#bounds.searchBytes && index > last) return { changes, end: last };
         searched += size;
         last = index;
         if (isSelected(bytes, at)) changes.push({ index, bytes: bytes.subarray(at, at + size) });
@@ -143,10 +134,10 @@ export class RecentChanges {
     const room = current === undefined ? 0 : current.bytes.length - current.end;
     if (current !== undefined && maxSizeOfChange(change) <= room) return current;
     const size = sizeOfChange(change);
-    const capacity = Math.max(size, this.#blockBytes);
+    const capacity = Math.max(size, this.#bounds.historyBlockBytes);
     this.#bytes += capacity;
     let free: Buffer | undefined;
-    while (this.#bytes > this.#maxBytes) {
+    while (this.#bytes > this.#bounds.historyBytes) {
       const oldest = this.#blocks.shift();
       if (oldest === undefined) break;
       this.#bytes -= oldest.bytes.length;

@@ -15,9 +15,6 @@ import type { RecentChanges } from "./recent-changes.ts";
 /** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
 export const PROGRESS_EVERY_MS = 10_000;
 
-/** Maximum size in bytes of the changes of all groups. The polls of further groups search the recent changes themselves. */
-const MAX_COLLECTED_BYTES = 3 * MAX_ANSWER_BYTES;
-
 /** Memory in bytes that a change takes up in addition to its encoded form. */
 const CHANGE_BYTES = 128;
 
@@ -57,12 +54,20 @@ export class WaitingPolls {
   readonly #prefixLengths = new Map<number, number>();
   /** Groups with changes. */
   #due: Group[] = [];
+  /** Size of the changes of all groups, and its maximum. */
   #collectedBytes = 0;
+  readonly #maxBytes: number;
   readonly #timer: DeadlineTimer;
   readonly #deliver: (answer: ChangesAnswer) => unknown;
 
   /** `deliver` is called for each poll that ends, and returns the result of its query. */
-  constructor(clock: Clock, recent: RecentChanges, deliver: (answer: ChangesAnswer) => unknown) {
+  constructor(
+    clock: Clock,
+    recent: RecentChanges,
+    maxBytes: number,
+    deliver: (answer: ChangesAnswer) => unknown,
+  ) {
+    this.#maxBytes = maxBytes;
     this.#deliver = deliver;
     this.#clock = clock;
     this.#recent = recent;
@@ -117,7 +122,7 @@ export class WaitingPolls {
     if (group.changes.length === 0) this.#due.push(group);
     // The answer cannot contain any more.
     if (group.bytes > MAX_ANSWER_BYTES) return;
-    group.isIncomplete = this.#collectedBytes > MAX_COLLECTED_BYTES;
+    group.isIncomplete = this.#collectedBytes > this.#maxBytes;
     if (group.isIncomplete) return;
     const { last } = this.#recent;
     group.changes.push(last);

@@ -8,6 +8,8 @@ import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
+import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
 import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
 import { AnswerPace } from "./answer-pace.ts";
@@ -19,10 +21,11 @@ export class Watches {
   readonly #waiting: WaitingPolls;
   readonly #pace: AnswerPace;
 
-  /** `historyBytes` is the maximum size of the recent changes. */
-  constructor(clock: Clock, historyBytes?: number) {
-    this.#recent = new RecentChanges(historyBytes);
-    this.#waiting = new WaitingPolls(clock, this.#recent, (answer) => this.#whenDue(answer));
+  constructor(clock: Clock, bounds: StoreBounds = STORE_BOUNDS) {
+    this.#recent = new RecentChanges(bounds);
+    this.#waiting = new WaitingPolls(clock, this.#recent, bounds.collectedBytes, (answer) =>
+      this.#whenDue(answer),
+    );
     this.#pace = new AnswerPace(clock);
   }
 

@@ -14,8 +14,8 @@ import { lengthOfFailures } from "./failures.ts";
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
 export const MAX_ANSWER_LENGTH: number = 256 * 1024;
 
-/** Maximum number of jobs that one command redrives or deletes, and total length of their texts. All members must have the same. */
-export const PART = { jobs: 1_000, length: 1_048_576 } as const;
+/** Maximum total length of the texts of the jobs that one command redrives or deletes. All members must have the same. */
+export const PART_LENGTH = 1_048_576;
 
 /** Number of digits of every safe integer, with leading zeros. */
 const NUMBER_DIGITS = 16;
@@ -119,7 +119,8 @@ export class DeadLetters {
     for await (const entry of all) {
       const position = positionOf(entry[0]);
       if (position > until) break;
-      if (found.length === PART.jobs || length >= PART.length) return { found, last };
+      if (found.length === this.#tables.bounds.jobsPerCommand || length >= PART_LENGTH)
+        return { found, last };
       found.push(entry);
       length += lengthOfJob(entry[1]) + lengthOfFailures(entry[1]);
       last = position;

@@ -47,9 +47,6 @@ import { Workers } from "./workers.ts";
 import type { OnChange, ReleasedJob } from "./workers.ts";
 import { noteFailure } from "./failures.ts";
 
-/** Maximum number of queues that are subscribed to a topic. */
-export const MAX_SUBSCRIPTIONS = 100;
-
 const ENDED: EndResult = Object.freeze({ status: "ok" });
 const LOST_CLAIM: EndResult = Object.freeze({ status: "lost" });
 
@@ -674,7 +671,7 @@ export class Jobs {
 
   #subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">): ResultOf<"subscribe"> {
     const others = (this.topics.get(topic) ?? []).filter((name) => name !== queue);
-    if (isSubscribed && others.length >= MAX_SUBSCRIPTIONS) return FULL;
+    if (isSubscribed && others.length >= this.#tables.bounds.subscriptions) return FULL;
     const queues = isSubscribed ? [...others, queue] : others;
     if (queues.length > 0) this.topics.set(topic, queues);
     else this.topics.delete(topic);

@@ -6,7 +6,7 @@ import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import { NOT_FOUND, OK } from "../../protocol/results.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
-import { lengthOfJob, PART } from "./dead-letters.ts";
+import { lengthOfJob, PART_LENGTH } from "./dead-letters.ts";
 import { keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
@@ -52,7 +52,7 @@ export class QueueRemoval {
       await this.#tables.makeRoom();
       read += 1;
       length += lengthOfJob(job);
-      if (read < PART.jobs && length < PART.length) continue;
+      if (read < this.#tables.bounds.jobsPerCommand && length < PART_LENGTH) continue;
       next = { after: job.id, until };
       break;
     }

@@ -5,7 +5,7 @@
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
-import type { Table, Tables } from "../../../raft/interfaces/tables.ts";
+import type { Table } from "../../../raft/interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import type { QueryForJobs } from "../../protocol/jobs.ts";
 import { FULL, OK } from "../../protocol/results.ts";
@@ -19,10 +19,8 @@ import type {
 } from "../../protocol/schedules.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
 import type { Jobs } from "./jobs.ts";
-
-/** Maximum number of schedules. */
-export const MAX_SCHEDULES = 10_000;
 
 export const MINUTE = 60_000;
 
@@ -38,17 +36,19 @@ export interface Schedule extends ScheduleStatus, ScheduleSettings {
 export class Schedules {
   readonly #table: Table<Schedule>;
   readonly #jobs: Jobs;
+  readonly #max: number;
   readonly #onChange: (name: string, checkAt: number | undefined) => void;
   readonly #names = new Set<string>();
 
   /** `onChange` gets the wall time at which the leader must look at a schedule: 0 for at once, and `undefined` if it was deleted. */
   constructor(
-    tables: Tables,
+    tables: UndoableTables,
     jobs: Jobs,
     onChange: (name: string, checkAt: number | undefined) => void,
   ) {
     this.#table = tables.table("schedules", plainCodec());
     this.#jobs = jobs;
+    this.#max = tables.bounds.schedules;
     this.#onChange = onChange;
   }
 
@@ -71,7 +71,7 @@ export class Schedules {
     const { type: _, ...settings } = command;
     const { name } = settings;
     const found = this.#table.get(name);
-    if (found === undefined && this.#names.size >= MAX_SCHEDULES) return FULL;
+    if (found === undefined && this.#names.size >= this.#max) return FULL;
     this.#names.add(name);
     if (found !== undefined && hasSettings(found, settings)) return OK;
     const { last, next, highest, since } = found ?? {};

@@ -1,0 +1,161 @@
+/** Tours of queues, topics, workers and cron jobs. */
+
+import { onAbort, pause } from "../../../src/raft/util/scope.ts";
+import type { JobHandler } from "../../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../../src/store/client/jobs/queue.ts";
+import type { JobState } from "../../../src/store/protocol/jobs.ts";
+import { defineQueue } from "../../../src/store/protocol/new-jobs.ts";
+import { withoutFrames } from "../process.ts";
+import { AMOUNT, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import type { Tour } from "./tour.ts";
+
+/** Without a worker, only the calls change the jobs. */
+export const waitingJobs: Tour = async ({ store, clock }, name) => {
+  const definition = defineQueue(name, AMOUNT);
+  const queue = store.queue(definition);
+  const at = new Date(clock.wallTime() + MONTH_MS);
+  await queue.configure({ maxWaiting: 6, keep: { jobs: 5, ageMs: MONTH_MS }, backoff: null });
+  await failureOf("a job against its schema", queue.enqueue(-1), "RAFT_INVALID_COMMAND");
+  const added = await queue.enqueueMany([
+    ...["a", "b", "c"].map((id) => ({ id, data: 1 })),
+    { id: "d", data: 1, at },
+    { id: "a", data: 2 },
+  ]);
+  const statuses = added.map(({ id, status }) => `${id} ${status}`);
+  expect("enqueueMany", statuses, ["a added", "b added", "c added", "d added", "a updated"]);
+  expect("the data of an updated job", (await queue.get("a"))?.data, 2);
+  expect("the time of a job", (await queue.get("d"))?.dueAt, at);
+  const topic = store.topic<number>(name);
+  await topic.subscribe(definition);
+  await topic.publish(3, { id: "e" });
+  await store.transaction((tx) => tx.enqueue(definition, 4, { id: "f", delayMs: MONTH_MS }));
+  await failureOf("a job in a full queue", queue.enqueue(5), "RAFT_OVERLOADED");
+  const subscriptions = (await store.listSubscriptions()).filter((each) => each.topic === name);
+  expect("the subscriptions", subscriptions, [{ topic: name, queue: name }]);
+  await topic.unsubscribe(definition);
+  await store.transaction((tx) => tx.publish(name, 6));
+
+  expect("reschedule", await queue.reschedule("b", { delayMs: MONTH_MS }), true);
+  expect("cancel", [await queue.cancel("c"), await queue.cancel("z")], [true, false]);
+  expect("the waiting jobs", await idsOf(queue, "waiting"), ["a", "e"]);
+  expect("the delayed jobs", await idsOf(queue, "delayed"), ["b", "d", "f"]);
+  await failureOf("the result of a cancelled job", queue.result("c"), "RAFT_JOB_FAILED");
+  expect("delete", await queue.delete("c"), true);
+  await failureOf("the result of a deleted job", queue.result("c"), "RAFT_UNKNOWN_JOB");
+  await queue.pause();
+  const listed = (await store.listQueues()).find((each) => each.name === name);
+  expect("a listed queue", [listed?.isPaused, listed?.waiting, listed?.maxWaiting], [true, 2, 6]);
+  await queue.resume();
+  expect("empty", await queue.empty(), { deleted: 5, kept: 0 });
+  expect("remove", [await queue.remove(), await queue.remove()], [true, false]);
+};
+
+type Plan = "fails once" | "hangs once" | "dies once" | "dies" | "returns a map";
+
+/** Faults can repeat any attempt, so no check counts them. */
+export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
+  const queue = store.queue<Plan>(name);
+  const options = { signal, timeoutMs: 10_000 };
+  /** The idempotency keys of the attempts of each job. */
+  const keys = new Map<string, Set<string>>();
+  let mayLive = false;
+  const handler: JobHandler<Plan> = async (job) => {
+    const { id, data, attempt, idempotencyKey } = job;
+    keys.set(`${id} ${data}`, new Set(keys.get(`${id} ${data}`)).add(idempotencyKey));
+    if (data === "dies" || (data === "dies once" && !mayLive)) return job.deadLetter(`${id} dies`);
+    if (data === "returns a map") return new Map();
+    if (data === "fails once" && attempt === 1) throw new Error("the job fails");
+    job.progress({ id });
+    if (data === "hangs once" && attempt === 1)
+      await new Promise((resolve) => onAbort(job.signal, () => resolve(undefined)));
+    await pause(clock, 10);
+    return { id, data };
+  };
+  const retries = { maxAttempts: 50, backoff: { baseMs: 10, maxMs: 50 } };
+  await queue.configure(retries);
+  queue.work(withoutFrames(handler), { signal, graceMs: 0 }).catch(() => undefined);
+  for (const data of ["fails once", "hangs once"] as const) {
+    await queue.enqueue(data, { id: "a", ...retries, attemptTimeoutMs: 400 });
+    expect("the result of a job", await queue.result("a", options), { id: "a", data });
+  }
+  const { state, attempts = 0, failures = [] } = (await queue.get("a")) ?? {};
+  expect(
+    "a job that has timed out",
+    [state, attempts > 1, failures.length > 0],
+    ["done", true, true],
+  );
+  await queue.enqueue("returns a map", { id: "b" });
+  await failureOf("a result that is no plain data", queue.result("b", options), "RAFT_NO_RESULT");
+
+  await queue.enqueueMany(["c", "d", "e"].map((id) => ({ id, data: "dies once", key: "k" })));
+  const letters = await itemsOf(queue.deadLetters({ signal }), 3);
+  expect(
+    "the dead letters",
+    letters.map(({ reason }) => reason),
+    ["c dies", "d dies", "e dies"],
+  );
+  await failureOf("the result of a dead letter", queue.result("c"), "RAFT_JOB_FAILED");
+  mayLive = true;
+  expect("the number of redriven jobs", await queue.redrive(), 3);
+  expect("a redriven job", await queue.result("e", options), { id: "e", data: "dies once" });
+  await queue.enqueueMany(["f", "g"].map((id) => ({ id, data: "dies", key: "k" })));
+  await failureOf("the result of a dead letter", queue.result("g", options), "RAFT_JOB_FAILED");
+  expect("the list of dead letters", await idsOf(queue, "dead"), ["f", "g"]);
+  expect("deleteDeadLetters", await queue.deleteDeadLetters(), { deleted: 2, kept: 0 });
+  expect("the finished jobs", await idsOf(queue, "done"), ["e", "d", "c", "b", "a", "a"]);
+
+  for (const [job, own] of keys) expect(`the number of idempotency keys of ${job}`, own.size, 1);
+  const all = new Set([...keys.values()].flatMap((own) => [...own]));
+  expect("the number of all idempotency keys", all.size, keys.size);
+};
+
+/** Two clients run the same cron job. */
+export const cronJobs: Tour = async ({ store, kv, clock, rng, hasCorrectClocks }, name, signal) => {
+  const times = rng.pick(["* * * * * *", { everyMs: 1000 }]);
+  const ids = new Map<string, Date>();
+  const stopping = new AbortController();
+  onAbort(signal, () => stopping.abort());
+  const options = {
+    signal: stopping.signal,
+    overlap: rng.pick(["skip", "allow"] as const),
+    timeZone: typeof times === "string" ? "Asia/Kathmandu" : undefined,
+    catchUpMs: 0,
+    graceMs: 0,
+  };
+  const run = (client: typeof store): Promise<void> =>
+    client.cron(
+      name,
+      times,
+      ({ id, scheduledAt }, tx) => {
+        ids.set(id, scheduledAt);
+        tx.increment(`${name}/${id}`);
+      },
+      options,
+    );
+  const running = Promise.allSettled([run(store), run(kv)]);
+  await pause(clock, 3000, signal);
+  stopping.abort();
+  await running;
+  const listed = (await store.listSchedules()).find((each) => each.name === name);
+  if (ids.size > 0) expect("the queue of a cron job", listed?.queue, `cron/${name}`);
+  await store.unschedule(name);
+  for (const [id, at] of ids) {
+    const time = at.toISOString().replace(/(:00)?\.000Z/, "Z");
+    expect("the id of an occurrence", id, `${name}/${time}`);
+  }
+  // An occurrence can come again after all clocks were set back.
+  for (const { key, value } of await itemsOf(store.scan({ prefix: `${name}/` })))
+    if (hasCorrectClocks) expect(`the number of runs of ${key}`, value, 1);
+};
+
+/** Reads a list in pages of two jobs. */
+async function idsOf(queue: Pick<KvQueue, "list">, state: JobState): Promise<readonly string[]> {
+  const ids: string[] = [];
+  let after: string | undefined;
+  do {
+    const { jobs, next } = await queue.list({ state, after, limit: 2 });
+    ids.push(...jobs.map(({ id }) => id));
+    after = next;
+  } while (after !== undefined);
+  return ids;
+}

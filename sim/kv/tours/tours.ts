@@ -1,0 +1,37 @@
+/**
+ * Tours use every method and option of the client while faults happen. A tour has keys and queues of its own, and ends at its first failed
+ * call. So it knows each result. S64: these results are those that the documents promise.
+ */
+
+import { Scope } from "../../../src/raft/util/scope.ts";
+import { broken, says } from "../process.ts";
+import type { Process, Step } from "../process.ts";
+import { cronJobs, runningJobs, waitingJobs } from "./jobs.ts";
+import { channels, leases, ranges, values } from "./keys.ts";
+import { machines } from "./machine.ts";
+import { Mismatch } from "./tour.ts";
+
+const TOURS = { values, ranges, leases, channels, machines, waitingJobs, runningJobs, cronJobs };
+
+/** Time in milliseconds after which a tour stops waiting for events. */
+const MAX_TOUR_MS = 15_000;
+
+export async function* tour(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, number, variant } = process;
+  const [subject, run] = Object.entries(TOURS)[variant] ?? ["values", values];
+  const name = `_tour${number}`;
+  // Only format version 2 has this command.
+  await store.expire(name, 1);
+  yield says(`begins the tour of ${subject}`);
+  const scope = new Scope(clock).endAfter(MAX_TOUR_MS);
+  try {
+    await run(process, name, scope.signal);
+    return says(`has made the tour of ${subject}`);
+  } catch (error) {
+    if (!(error instanceof Mismatch)) throw error;
+    const isExcused = scope.hasEnded || process.onlyCluster() === undefined;
+    return isExcused ? says(`gives up the tour of ${subject}`) : broken("S64", error.message);
+  } finally {
+    scope.end();
+  }
+}
