@@ -12,8 +12,24 @@ const THREAD = "src/store/embed/thread-main.js";
 const SUPERVISOR = "src/store/embed/supervisor.js";
 /** As an entry point, this module stays in its folder, next to its page. */
 const REPORT = "sim/report/report-page.js";
+/** `quorate sim` and `quorate bench`, and the modules that they load by path in other threads and processes. */
+const PROGRAMS = [
+  "sim/main.js",
+  "sim/worker.js",
+  "bench/main.js",
+  "bench/load-process.js",
+  "bench/bare/member.js",
+  "bench/core/main.js",
+  "bench/quorate/counter-machine.js",
+  "bench/quorate/embedded-member.js",
+  "bench/quorate/first-write.js",
+  "bench/quorate/probe.js",
+  "bench/quorate/service-member.js",
+  "bench/quorate/watch-process.js",
+  "bench/redis/service.js",
+];
 /** Entry points for operators and tests. They may load more than they import, so that they do not split the bundles of a service. */
-const TOOLS = /^sim\/|\/(?:tools|testing)\//;
+const TOOLS = /^(?:sim|bench)\/|\/(?:tools|testing)\//;
 /** Files for browsers, which the bundles read. */
 const PAGES = ["src/tools/dashboard/page", "sim/report/page"];
 /** Matches code, but no comment, that finds a file by the URL of its own module. */
@@ -22,6 +38,7 @@ const FINDS_FILES = /^(?!\s*(?:\*|\/[/*])).*new URL\(["`][^"`]+["`], import\.met
 const { exports, bin } = JSON.parse(readFileSync("package.json", "utf8"));
 const shipped = [...Object.values(exports).flatMap((entry) => entry.default ?? []), bin.quorate];
 const entries = [...shipped.map((path) => posix.relative(FOLDER, path)), THREAD, REPORT];
+entries.push(...PROGRAMS);
 const roots = [...entries.filter((path) => !TOOLS.test(path)), SUPERVISOR];
 
 const pathOf = (id) => relative("dist", id).replaceAll(sep, "/");

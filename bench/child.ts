@@ -4,8 +4,9 @@ import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
+import { programPath } from "./files.ts";
 import type { FromChild, Job, LoadResult, ProbeJob, WatchJob } from "./load/job.ts";
+import type { Access } from "./quorate/access.ts";
 
 interface ChildEvents {
   message: [FromChild];
@@ -70,13 +71,18 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Starts a built module of this folder. Rejects if it ends before it is ready. */
   static node(script: string, ...args: readonly string[]): Promise<Child> {
-    const path = fileURLToPath(new URL(script, import.meta.url));
-    return Child.start(process.execPath, [path, ...args]);
+    return Child.start(process.execPath, [programPath(script), ...args]);
+  }
+
+  /** Like `node`, for a module with clients of quorate. They get `access` in the environment, which other users cannot read. */
+  static withAccess(access: Access, script: string, ...args: readonly string[]): Promise<Child> {
+    const env = { ...process.env, BENCH_ACCESS: JSON.stringify(access) };
+    return Child.start(process.execPath, [programPath(script), ...args], env);
   }
 
   /** Starts a command. Rejects with its output if it ends before it is ready. */
-  static async start(command: string, args: readonly string[]): Promise<Child> {
-    const child = new Child(watched(spawn(command, args)));
+  static async start(command: string, args: readonly string[], env = process.env): Promise<Child> {
+    const child = new Child(watched(spawn(command, args, { env })));
     const first = await child.until(({ type }) => type === "ready" || type === "error");
     if (first.type === "error") throw new Error(first.message);
     return child;

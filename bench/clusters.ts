@@ -3,6 +3,8 @@
 import { BareSystem } from "./bare/cluster.ts";
 import { EtcdSystem } from "./etcd/cluster.ts";
 import type { EtcdTools } from "./etcd/cluster.ts";
+import { installCommand } from "./libraries.ts";
+import type { Library } from "./libraries.ts";
 import { THIS_BUILD } from "./quorate/build.ts";
 import type { Build } from "./quorate/build.ts";
 import { QuorateSystem } from "./quorate/cluster.ts";
@@ -17,28 +19,42 @@ export interface Compared {
   readonly hasBareLine: boolean;
 }
 
+/** The place of the members. By default, they run on this machine and reach each other directly. */
+export interface Placement {
+  /** Round trip between the members, in milliseconds. */
+  readonly rttMs?: number | undefined;
+  /** The cluster of `--endpoints`. */
+  readonly running?: System | undefined;
+}
+
 /** Each method returns an empty list if the run does not have this system. */
 export class Clusters {
   readonly compared: Compared;
   /** The build of each cluster. With another build, the order is A B B A, because the order of the start changes the results. */
   readonly builds: readonly Build[];
+  readonly placement: Placement;
+  /** For each part that a section has left out, a text that says how to get it. */
+  readonly hints = new Set<string>();
   #running: System[] = [];
   #shared = new Map<string, Promise<readonly System[]>>();
 
-  constructor(compared: Compared) {
+  constructor(compared: Compared, placement: Placement) {
     const { otherBuild: other } = compared;
     this.compared = compared;
+    this.placement = placement;
     this.builds = other === undefined ? [THIS_BUILD] : [THIS_BUILD, other, other, THIS_BUILD];
   }
 
   /** Returns three members of each build. Like the three methods below, it starts them only once, so that sections share the warm-up. */
   quorate(): Promise<readonly QuorateSystem[]> {
-    return this.#share("quorate", () => this.ofEachBuild((build) => QuorateSystem.start(build, 3)));
+    return this.#share("quorate", () => this.quorateOf(3));
   }
 
   etcd(): Promise<readonly EtcdSystem[]> {
     const { etcd } = this.compared;
-    return this.#share("etcd", () => this.add(etcd && EtcdSystem.start(etcd, 3)));
+    return this.#share("etcd", () =>
+      this.add(etcd && EtcdSystem.start(etcd, 3, this.placement.rttMs)),
+    );
   }
 
   redis(): Promise<readonly RedisSystem[]> {
@@ -47,6 +63,26 @@ export class Clusters {
 
   bareLine(form: "tcp" | "embedded"): Promise<readonly System[]> {
     return this.#share(form, () => this.add(this.compared.hasBareLine && BareSystem.start(form)));
+  }
+
+  /** Returns the cluster of `--endpoints`, or else the same as `quorate`. For sections that only write and read keys. */
+  stores(): Promise<readonly System[]> {
+    const { running } = this.placement;
+    if (running === undefined) return this.quorate();
+    return this.#share("running", () => this.add(Promise.resolve(running)));
+  }
+
+  /** Starts a new cluster of each build. */
+  quorateOf(size: number): Promise<QuorateSystem[]> {
+    const { rttMs } = this.placement;
+    return this.ofEachBuild((build) => QuorateSystem.start(build, size, { rttMs }));
+  }
+
+  /** Returns whether these libraries are installed. Otherwise adds a hint, in which `purpose` follows "To". */
+  hasLibraries(purpose: string, names: readonly Library[]): boolean {
+    const command = installCommand(names);
+    if (command !== undefined) this.hints.add(`To ${purpose}, run \`${command}\` in this folder.`);
+    return command === undefined;
   }
 
   /** Starts new clusters, one after the other. */

@@ -1,13 +1,11 @@
 /**
  * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT`, `load-process.js http quorate|etcd PORT` or
- * `load-process.js quorate FOLDER PROTECTION ENDPOINT...`, where FOLDER has the build of the client.
+ * `load-process.js quorate` with an `Access`.
  */
 
 import { BareTarget } from "./bare/target.ts";
 import { HttpTarget } from "./http/target.ts";
-import { clientsOf } from "./quorate/build.ts";
-import { clientCredentials } from "./quorate/protection.ts";
-import type { Protection } from "./quorate/protection.ts";
+import { clientsFor, givenAccess } from "./quorate/access.ts";
 import { QuorateTarget } from "./quorate/target.ts";
 import { RedisTarget } from "./redis/target.ts";
 import { runLoad, serveJobs, tellParent } from "./load/serve-jobs.ts";
@@ -22,12 +20,10 @@ serveJobs(
 tellParent({ type: "ready" });
 
 async function targetOf(): Promise<Target> {
-  const [first = "", protection, ...endpoints] = args;
+  const [first = ""] = args;
   if (kind === "bare") return new BareTarget(first);
   if (kind === "http") return new HttpTarget(first, Number(args[1]));
   if (kind === "redis") return new RedisTarget(first);
-  return new QuorateTarget(
-    await clientsOf(first, clientCredentials(protection as Protection)),
-    endpoints,
-  );
+  const access = givenAccess();
+  return new QuorateTarget(await clientsFor(access), access.prefix);
 }

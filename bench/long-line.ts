@@ -7,9 +7,26 @@ import type { AddressInfo, Socket } from "node:net";
 /** Less than a chunk of a snapshot, and more than the other messages of an idle member. */
 const BULK_BYTES = 16 * 1024;
 
+/** The addresses of a member. */
+export interface Place {
+  readonly listen: string;
+  /** The address for the other members: that of `line`, if there is one. */
+  readonly address: string;
+  readonly line?: LongLine;
+}
+
+/** Returns the place of a member that listens on `port`. With `rttMs`, it is behind a new line, which the caller must dispose of. */
+export async function placeAt(port: number, rttMs: number | undefined): Promise<Place> {
+  const listen = `127.0.0.1:${port}`;
+  if (rttMs === undefined) return { listen, address: listen };
+  const line = new LongLine(rttMs);
+  return { listen, address: await line.leadTo(port), line };
+}
+
 export class LongLine implements Disposable {
   readonly #oneWayMs: number;
-  readonly #server = createServer();
+  // A cluster that has failed to start must not keep the benchmark running.
+  readonly #server = createServer().unref();
   #bulk = { bytes: 0, firstAt: Infinity, lastAt: 0 };
 
   constructor(roundTripMs: number) {

@@ -1,18 +1,23 @@
-/** `npm run bench`: measures quorate and other systems on this machine. See docs/benchmark.md. */
+/** `quorate bench` and `npm run bench`: measures quorate and other systems on this machine, or a running cluster. See docs/benchmark.md. */
 
 import { availableParallelism, cpus, release, totalmem, type } from "node:os";
 import { resolve } from "node:path";
+import { invocation } from "../sim/util/invocation.ts";
+import { shellWord } from "../sim/util/shell-quote.ts";
 import { mustBeWritable, writeOutput } from "../sim/util/writable.ts";
 import { messageOf } from "../src/raft/errors.ts";
+import { describeFailure, exitCodeOf } from "../src/tools/cli/failures.ts";
+import { printError } from "../src/tools/cli/terminal.ts";
 import { Clusters } from "./clusters.ts";
 import type { Compared } from "./clusters.ts";
 import { prepareEtcd } from "./etcd/cluster.ts";
 import { DEFAULT, optionsFrom, USAGE } from "./options.ts";
-import type { Options } from "./options.ts";
+import type { Endpoints, Options } from "./options.ts";
 import { TerminalProgress } from "./progress.ts";
 import { QuietWatch } from "./quiet-watch.ts";
 import { describeBuild, otherBuild, THIS_BUILD } from "./quorate/build.ts";
 import type { Build } from "./quorate/build.ts";
+import { RunningCluster } from "./quorate/running-cluster.ts";
 import { prepareRedis } from "./redis/server.ts";
 import { asPage } from "./report/page.ts";
 import { asText } from "./report/text.ts";
@@ -25,11 +30,23 @@ interface Found extends Pick<Results, "versions" | "absent"> {
   readonly compared: Compared;
 }
 
+const NO_OTHERS: Compared = {
+  otherBuild: undefined,
+  etcd: undefined,
+  hasRedis: false,
+  hasBareLine: false,
+};
+
+let running: RunningCluster | undefined;
+let interruption: Promise<never> | undefined;
+// A further signal does not stop the deletion, because npm repeats the Ctrl-C of the terminal.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
-  process.on(signal, () => process.exit(130));
+  process.on(signal, () => void (interruption ??= leave().then(() => process.exit(130))));
+// The keys must also be deleted after the terminal was closed.
+process.stderr.on("error", () => undefined);
 
 const args = process.argv.slice(2);
-if (args.includes("--help")) {
+if (args.includes("--help") || args.includes("-h")) {
   console.log(USAGE);
   process.exit(0);
 }
@@ -42,22 +59,56 @@ try {
 } catch (error) {
   badUsage(messageOf(error));
 }
+// A member of the benchmark must not join the user's cluster, or take its settings.
+for (const name of Object.keys(process.env))
+  if (name.startsWith("QUORATE_")) delete process.env[name];
 const progress = new TerminalProgress();
-const results = await measure(options, await (other ? findBuild(other) : findOthers(options)));
+if (options.running !== undefined) running = await connectTo(options.running);
+const results = await measure(
+  options,
+  await (other ? findBuild(other) : findOthers(options)),
+).finally(() => interruption ?? leave());
+await interruption;
 progress.end();
 console.log(options.json ? JSON.stringify(results) : asText(results, options.isSummary));
 // Written last, so that a full disk does not lose the printed results.
 const problem = writeOutput(options.report, asPage(results, options.isSummary));
 console.error(`\n${problem ?? `The plots and all figures are in ${resolve(options.report)}`}`);
 if (problem !== undefined) process.exitCode = 2;
-else if (results.errors.length > 0) process.exitCode = 1;
+else if (results.errors.length > 0 || running?.leftovers !== undefined) process.exitCode = 1;
 
-async function measure({ plan }: Options, { compared, ...found }: Found): Promise<Results> {
+/** Ends the program if the cluster does not answer. */
+async function connectTo(endpoints: Endpoints): Promise<RunningCluster> {
+  try {
+    const cluster = await RunningCluster.connect(endpoints);
+    console.error(
+      `The benchmark writes below ${cluster.prefix} and deletes these keys at its end.`,
+    );
+    process.on("exit", () => {
+      if (cluster.leftovers !== undefined) printError(`\n${cluster.leftovers}`);
+    });
+    return cluster;
+  } catch (error) {
+    printError(describeFailure(error));
+    return process.exit(exitCodeOf(error));
+  }
+}
+
+/** Deletes the keys in the running cluster, if there is one. */
+async function leave(): Promise<void> {
+  if (running === undefined) return;
+  progress.section = "ending";
+  progress.step(`deleting the keys below ${running.prefix}`);
+  await running.leave();
+}
+
+async function measure({ plan, rttMs }: Options, { compared, ...found }: Found): Promise<Results> {
   const watch = new QuietWatch();
   const run = new Run(plan, watch, progress);
-  const clusters = new Clusters(compared);
+  const clusters = new Clusters(compared, { rttMs, running });
   const errors: string[] = [];
   for (const [at, section] of plan.sections.entries()) {
+    await interruption;
     run.section = section;
     progress.section = `${section} (${at + 1} of ${plan.sections.length})`;
     progress.step("starting");
@@ -74,12 +125,14 @@ async function measure({ plan }: Options, { compared, ...found }: Found): Promis
   const memory = `${Math.round(totalmem() / 2 ** 30)} GiB`;
   return {
     machine: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
+    rttMs,
+    running: running?.description,
     versions: { Node: process.versions.node, ...found.versions },
-    command: ["npm run bench", ...(args.length > 0 ? ["--", ...args] : [])].join(" "),
+    command: invocation("bench", args.map(shellWord).join(" ")),
     tookMs: performance.now(),
     wasWarm: plan.warmUpFactor >= DEFAULT.warmUpFactor,
     quietness: watch.result,
-    absent: found.absent,
+    absent: [...found.absent, ...clusters.hints],
     errors,
     ...run.measurements,
   };
@@ -87,7 +140,7 @@ async function measure({ plan }: Options, { compared, ...found }: Found): Promis
 
 async function findBuild(build: Build): Promise<Found> {
   return {
-    compared: { otherBuild: build, etcd: undefined, hasRedis: false, hasBareLine: false },
+    compared: { ...NO_OTHERS, otherBuild: build },
     versions: {
       quorate: await describeBuild(THIS_BUILD),
       [build.name]: await describeBuild(build),
@@ -96,26 +149,30 @@ async function findBuild(build: Build): Promise<Found> {
   };
 }
 
-async function findOthers({ isSummary }: Options): Promise<Found> {
-  progress.step("looking for etcd and Redis");
-  const [etcd, redis] = await Promise.all([prepareEtcd(), prepareRedis()]);
+async function findOthers({ isSummary, rttMs }: Options): Promise<Found> {
+  const quorate = await describeBuild(THIS_BUILD);
+  if (running !== undefined) return { compared: NO_OTHERS, versions: { quorate }, absent: [] };
+  // Redis has no replica, and the bare line has no relay.
+  const isDirect = rttMs === undefined;
+  progress.step(isDirect ? "looking for etcd and Redis" : "looking for etcd");
+  const [etcd, redis] = await Promise.all([prepareEtcd(), isDirect ? prepareRedis() : undefined]);
   return {
     compared: {
       otherBuild: undefined,
       etcd: typeof etcd === "string" ? undefined : etcd,
-      hasRedis: typeof redis !== "string",
-      hasBareLine: !isSummary,
+      hasRedis: typeof redis === "object",
+      hasBareLine: isDirect && !isSummary,
     },
     versions: {
-      quorate: await describeBuild(THIS_BUILD),
+      quorate,
       ...(typeof etcd === "string" ? {} : { etcd: etcd.version }),
-      ...(typeof redis === "string" ? {} : { Redis: redis.version }),
+      ...(typeof redis === "object" ? { Redis: redis.version } : {}),
     },
     absent: [etcd, redis].filter((each) => typeof each === "string"),
   };
 }
 
 function badUsage(what: string): never {
-  console.error(`${what}\nTry "npm run bench -- --help".`);
+  console.error(`${what}\nTry "${invocation("bench", "--help")}".`);
   process.exit(2);
 }

@@ -1,7 +1,12 @@
 /** Command-line options of the benchmark, and the plans that they choose. */
 
 import { parseArgs } from "node:util";
+import { invocation, IS_PACKAGED } from "../sim/util/invocation.ts";
+import { parseInteger } from "../sim/util/parse-integer.ts";
+import type { Credentials } from "../src/index.ts";
 import { messageOf } from "../src/raft/errors.ts";
+import { withEnvironment } from "../src/raft/util/environment.ts";
+import { addresses, credentialsFrom } from "../src/tools/cli/arguments.ts";
 
 /** All sections, in the order in which they run. Those before `failover` share their clusters. */
 export const SECTIONS = [
@@ -40,6 +45,24 @@ export const SECTIONS = [
 
 export type Section = (typeof SECTIONS)[number];
 
+/** The sections that only write and read small values over a few connections. The others would disturb the users of a running cluster more. */
+const WITH_ENDPOINTS: readonly Section[] = ["writes", "reads", "latency"];
+
+/** The sections whose members have links that can be delayed apart from those of their clients. */
+const WITH_RTT: readonly Section[] = [
+  ...WITH_ENDPOINTS,
+  "sockets",
+  "locks",
+  "jobs",
+  "watch",
+  "failover",
+  "failover-busy",
+  "failover-frozen",
+  "elections",
+  "members",
+  "values",
+];
+
 export interface Plan {
   readonly sections: readonly Section[];
   /** Numbers of clients of the closed loops. */
@@ -48,6 +71,8 @@ export interface Plan {
   readonly rates: readonly number[];
   /** Factor for the numbers of operations that warm up a new cluster. */
   readonly warmUpFactor: number;
+  /** Maximum duration of one warm-up. With a slow disk, a single client would need minutes. */
+  readonly maxWarmUpMs: number;
   /** Duration of the load before each measurement. */
   readonly warmUpMs: number;
   /** Duration of one measurement. */
@@ -64,6 +89,12 @@ export interface Plan {
   readonly watchers: number;
 }
 
+/** The addresses of a running cluster, and the credentials of its clients. */
+export interface Endpoints {
+  readonly endpoints: readonly string[];
+  readonly credentials: Credentials;
+}
+
 export interface Options {
   readonly plan: Plan;
   /** Whether the run is the short one for a first look, which prints only the main figures, in one table. */
@@ -71,6 +102,9 @@ export interface Options {
   readonly json: boolean;
   /** Folder of another build to compare with. */
   readonly against: string | undefined;
+  /** Round trip between the members, in milliseconds. */
+  readonly rttMs: number | undefined;
+  readonly running: Endpoints | undefined;
   /** Path of the HTML page. */
   readonly report: string;
 }
@@ -80,6 +114,7 @@ export const DEFAULT: Plan = {
   clients: [1, 64, 1000],
   rates: [2000],
   warmUpFactor: 1,
+  maxWarmUpMs: 60_000,
   warmUpMs: 200,
   measureMs: 600,
   rounds: 5,
@@ -106,6 +141,7 @@ const QUICK: Omit<Plan, "sections"> = {
   clients: [1, 64],
   rates: [500],
   warmUpFactor: 0.002,
+  maxWarmUpMs: DEFAULT.maxWarmUpMs,
   warmUpMs: 50,
   measureMs: 200,
   rounds: 1,
@@ -116,7 +152,10 @@ const QUICK: Omit<Plan, "sections"> = {
   watchers: 20,
 };
 
-export const USAGE: string = `npm run bench -- [options]
+/** A longer round trip needs longer election timeouts than the default ones. */
+const MAX_RTT_MS = 250;
+
+export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
 Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/benchmark.md.
 
@@ -126,6 +165,11 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
                           ${SECTIONS.slice(15, 22).join(", ")},
                           ${SECTIONS.slice(22).join(", ")}
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
+  --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
+  --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...
+                          It writes only below a new prefix, and deletes these keys afterwards
+  --secret-file FILE      its secret or a token (default: QUORATE_SECRET_FILE, or else QUORATE_SECRET)
+  --tls-cert FILE         or a certificate, with --tls-key FILE and --tls-ca FILE (default: QUORATE_TLS_CERT, ...)
   --clients N[,..]        numbers of clients that write and read (default ${DEFAULT.clients.join()})
   --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
@@ -134,7 +178,7 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable
   --report FILE           path of the page with plots (default bench.html)
-  --json                  print all measured values as JSON; use it with "npm run --silent"
+  --json                  print all measured values as JSON${IS_PACKAGED ? "" : '; use it with "npm run --silent"'}
 `;
 
 /** One hour. */
@@ -149,15 +193,23 @@ export function optionsFrom(args: readonly string[]): Options | string {
   }
 }
 
-function parse(args: readonly string[]): Options {
+type Values = ReturnType<typeof valuesOf>;
+
+function valuesOf(args: readonly string[]) {
   const text = { type: "string" } as const;
   const flag = { type: "boolean", default: false } as const;
-  const { values } = parseArgs({
+  return parseArgs({
     args: [...args],
     options: {
       all: flag,
       only: text,
       against: text,
+      rtt: text,
+      endpoints: text,
+      "secret-file": text,
+      "tls-cert": text,
+      "tls-key": text,
+      "tls-ca": text,
       clients: text,
       seconds: text,
       rounds: text,
@@ -168,9 +220,15 @@ function parse(args: readonly string[]): Options {
       report: { type: "string", default: "bench.html" },
       json: flag,
     },
-  });
-  const { all, only, against, report, json } = values;
-  const base = { ...(all ? ALL : DEFAULT), ...(values.quick ? QUICK : {}) };
+  }).values;
+}
+
+function parse(args: readonly string[]): Options {
+  const values = valuesOf(args);
+  const { all, only, against, report, json, rtt } = values;
+  const rttMs = rtt === undefined ? undefined : parseInteger("rtt", rtt, 1, MAX_RTT_MS);
+  const running = runningFrom(values);
+  const base = forRoundTrip({ ...(all ? ALL : DEFAULT), ...(values.quick ? QUICK : {}) }, rttMs);
   const seconds = Number(values.seconds ?? base.measureMs / 1000);
   if (!(seconds > 0 && seconds <= MAX_SECONDS))
     throw new Error(
@@ -181,7 +239,7 @@ function parse(args: readonly string[]): Options {
     throw new Error(`--warm-up takes a positive number, not ${values["warm-up"]}`);
   const plan: Plan = {
     ...base,
-    sections: only === undefined ? base.sections : sectionsFrom(only),
+    sections: sectionsFor(values, base.sections),
     clients: numbersFrom("clients", values.clients) ?? base.clients,
     warmUpFactor,
     measureMs: seconds * 1000,
@@ -190,7 +248,59 @@ function parse(args: readonly string[]): Options {
     entries: numbersFrom("entries", values.entries) ?? base.entries,
   };
   const isSummary = !all && only === undefined && against === undefined;
-  return { plan, isSummary, json, against, report };
+  return { plan, isSummary, json, against, rttMs, running, report };
+}
+
+/** A measurement must last many round trips. A warm-up gets less time, because it would always take its maximum. */
+function forRoundTrip(plan: Plan, rttMs: number | undefined): Plan {
+  if (rttMs === undefined) return plan;
+  return {
+    ...plan,
+    maxWarmUpMs: 10_000,
+    warmUpMs: Math.max(plan.warmUpMs, 4 * rttMs),
+    measureMs: Math.max(plan.measureMs, 20 * rttMs),
+  };
+}
+
+/** `QUORATE_ENDPOINTS` does not count: a cluster gets this load only if the command line names it. */
+function runningFrom(values: Values): Endpoints | undefined {
+  const firstOf = (...names: readonly (keyof Values)[]): string | undefined =>
+    names.find((name) => values[name] !== undefined);
+  if (values.endpoints === undefined) {
+    const unused = firstOf("secret-file", "tls-cert", "tls-key", "tls-ca");
+    if (unused !== undefined) throw new Error(`--${unused} needs --endpoints`);
+    return undefined;
+  }
+  const local = firstOf("rtt", "against", "kills", "entries");
+  if (local !== undefined)
+    throw new Error(`--${local} is for clusters that the benchmark starts, not for --endpoints`);
+  const { env } = process;
+  const { secret, tls } = credentialsFrom({
+    secretFile: values["secret-file"],
+    tlsCert: values["tls-cert"] ?? env["QUORATE_TLS_CERT"],
+    tlsKey: values["tls-key"] ?? env["QUORATE_TLS_KEY"],
+    tlsCa: values["tls-ca"] ?? env["QUORATE_TLS_CA"],
+  });
+  const texts = tls && { cert: String(tls.cert), key: String(tls.key), ca: String(tls.ca) };
+  const credentials = withEnvironment({ secret, tls: texts });
+  return { endpoints: addresses("endpoints", values.endpoints), credentials };
+}
+
+/** Leaves out the sections of the plan that cannot run with these options, and refuses them in `--only`. */
+function sectionsFor(
+  { only, endpoints, rtt }: Values,
+  planned: readonly Section[],
+): readonly Section[] {
+  const wanted = only === undefined ? planned : sectionsFrom(only);
+  if (endpoints === undefined && rtt === undefined) return wanted;
+  const [option, possible] =
+    endpoints === undefined ? ["rtt", WITH_RTT] : ["endpoints", WITH_ENDPOINTS];
+  const refused = wanted.find((section) => !possible.includes(section));
+  if (only !== undefined && refused !== undefined)
+    throw new Error(
+      `--${option} works with the sections ${possible.join(", ")}, not with ${refused}`,
+    );
+  return wanted.filter((section) => possible.includes(section));
 }
 
 function sectionsFrom(text: string): Section[] {

@@ -49,9 +49,6 @@ const WARM_UP: Readonly<Record<Job["operation"], { many: number; few: number }>>
 /** The share of these operations that a compiled system gets. */
 const NATIVE_SHARE = 0.1;
 
-/** Maximum duration of one warm-up. With a slow disk, a single client would need minutes. */
-const MAX_WARM_UP_MS = 60_000;
-
 export class Run {
   readonly plan: Plan;
   readonly progress: Progress;
@@ -134,7 +131,11 @@ export class Run {
     const { operation, concurrency } = { ...JOB, ...job };
     this.progress.step(`warming up ${system.name} (${operation}, ${concurrency} at a time)`);
     const share = this.plan.warmUpFactor * (system.isNative === true ? NATIVE_SHARE : 1);
-    const limits = { warmUpMs: 0, measureMs: MAX_WARM_UP_MS, operations: Math.ceil(count * share) };
+    const limits = {
+      warmUpMs: 0,
+      measureMs: this.plan.maxWarmUpMs,
+      operations: Math.ceil(count * share),
+    };
     this.recordFailures(system, await system.measure({ ...JOB, ...job, ...limits }));
   }
 

@@ -5,13 +5,17 @@ import { PROFILES } from "./schedule/schedule.ts";
 import type { Profile } from "./schedule/schedule.ts";
 import { scheduleOf } from "./seed-run.ts";
 import type { SeedTask } from "./seed-run.ts";
+import { invocation } from "./util/invocation.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "./util/parse-integer.ts";
 import { mustBeFolder, mustBeWritable } from "./util/writable.ts";
 
-export const USAGE: string = `usage: npm run sim -- [options]
+export const USAGE: string = `usage: ${invocation("sim", "[options]")}
+
+Runs clusters in simulated time with random faults, and checks each step. See docs/simulator.md.
 
   --runs N        number of seeds (300)
   --seed N        first seed; without --runs, only this one is run (1)
+  --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
   --nodes N       number of nodes, 1 to 7 (chosen by each seed, with --guided 4)
   --profile NAME  kinds of faults: ${PROFILES.join(", ")} (default)
   --seconds N     simulated seconds with faults, per run (20, with --guided 2)
@@ -23,13 +27,13 @@ export const USAGE: string = `usage: npm run sim -- [options]
   --report FILE   writes an HTML report of a single run
   --history FILE  writes the client operations of a single run as JSON lines
   --shrink N      seconds to search for a shorter run with the same violation, 0: none (60)
-  --out DIR       folder for the shorter run, its report and a test of it (sim-failures)
+  --out DIR       folder for the shorter run and its report (sim-failures)
 
 To search for bugs that need a long sequence of events, in 10000 short runs of a cluster with four nodes:
-  npm run sim -- --guided --profile members --runs 10000
+  ${invocation("sim", "--guided --profile members --runs 10000")}
 
 To measure the speed on one core, with at least 50 client operations per simulated second:
-  npm run sim -- --nodes 5 --runs 100 --workers 1 --rate 60
+  ${invocation("sim", "--nodes 5 --runs 100 --workers 1 --rate 60")}
 `;
 
 export interface Options {
@@ -50,7 +54,16 @@ export interface Options {
 }
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */
-const SEED_OPTIONS = ["runs", "seed", "nodes", "profile", "seconds", "rate", "guided"] as const;
+const SEED_OPTIONS = [
+  "runs",
+  "seed",
+  "shard",
+  "nodes",
+  "profile",
+  "seconds",
+  "rate",
+  "guided",
+] as const;
 
 /** Parses and validates the options. Throws if one is invalid. */
 export function optionsFrom(args: readonly string[]): Options {
@@ -59,6 +72,7 @@ export function optionsFrom(args: readonly string[]): Options {
     options: {
       runs: { type: "string" },
       seed: { type: "string" },
+      shard: { type: "string" },
       nodes: { type: "string" },
       profile: { type: "string" },
       seconds: { type: "string" },
@@ -89,10 +103,10 @@ export function optionsFrom(args: readonly string[]): Options {
   if (runs > 1 && (report ?? history) !== undefined) {
     throw new RangeError("--report and --history need a single run: use --seed without --runs");
   }
+  // The highest seed of the batch must be a safe integer too.
+  const seed = parseInteger("seed", values.seed ?? "1", 0, Number.MAX_SAFE_INTEGER - runs + 1);
   const options = {
-    runs,
-    // The highest seed of the batch must be a safe integer too.
-    seed: parseInteger("seed", values.seed ?? "1", 0, Number.MAX_SAFE_INTEGER - runs + 1),
+    ...shardOf(seed, runs, values.shard),
     nodes: values.nodes === undefined ? undefined : parseInteger("nodes", values.nodes, 1, 7),
     profile: profileOf(values.profile ?? "default"),
     seconds: parseInteger("seconds", values.seconds ?? (guided ? "2" : "20"), 1, 3600),
@@ -109,6 +123,17 @@ export function optionsFrom(args: readonly string[]): Options {
   if (schedule !== undefined) scheduleOf(taskOf(options, options.seed));
   checkFiles(options);
   return options;
+}
+
+/** Returns one of several consecutive ranges of seeds, whose lengths differ by at most one. */
+function shardOf(seed: number, runs: number, text = "1/1"): Pick<Options, "seed" | "runs"> {
+  const [, number = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(text)?.map(Number) ?? [];
+  if (number < 1 || number > count)
+    throw new RangeError(`--shard must be I/N with I from 1 to N, not ${JSON.stringify(text)}`);
+  if (count > runs)
+    throw new RangeError(`--shard ${text} needs a seed for each shard, but --runs is ${runs}`);
+  const endOf = (shard: number): number => Math.floor((runs * shard) / count);
+  return { seed: seed + endOf(number - 1), runs: endOf(number) - endOf(number - 1) };
 }
 
 function profileOf(text: string): Profile {

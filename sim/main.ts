@@ -1,5 +1,5 @@
 /**
- * `npm run sim`: runs seeds on all processors, and prints the progress, a summary and the violations.
+ * `quorate sim` and `npm run sim`: runs seeds on all processors, and prints the progress, a summary and the violations.
  *
  * Exit codes:
  * - 0: no violation
@@ -19,6 +19,7 @@ import { GuidedSearch } from "./guided/search.ts";
 import type { Schedule } from "./schedule/schedule.ts";
 import { commandOf, commandOfFile, optionsOf, runSeed, scheduleOf } from "./seed-run.ts";
 import type { SeedResult } from "./seed-run.ts";
+import { invocation } from "./util/invocation.ts";
 import { writeOutput } from "./util/writable.ts";
 
 /**
@@ -31,14 +32,15 @@ const INTERRUPTED = 130;
 /** The exit code that shells use for a program that was ended by SIGPIPE. */
 const OUTPUT_CLOSED = 141;
 
-process.stdout.on("error", (error: NodeJS.ErrnoException) => {
+// The listener of the `quorate` command would end with 0, which means that all properties held.
+process.stdout.prependListener("error", (error: NodeJS.ErrnoException) => {
   if (error.code === "EPIPE") process.exit(OUTPUT_CLOSED);
   throw error;
 });
 process.exitCode = await main(process.argv.slice(2));
 
 async function main(args: readonly string[]): Promise<number> {
-  if (args.includes("--help")) {
+  if (args.includes("--help") || args.includes("-h")) {
     process.stdout.write(USAGE);
     return 0;
   }
@@ -46,7 +48,7 @@ async function main(args: readonly string[]): Promise<number> {
   try {
     options = optionsFrom(args);
   } catch (error) {
-    process.stderr.write(`${messageOf(error)}\nTry "npm run sim -- --help".\n`);
+    process.stderr.write(`${messageOf(error)}\nTry "${invocation("sim", "--help")}".\n`);
     return 2;
   }
   const report = new BatchReport({

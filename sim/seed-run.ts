@@ -11,6 +11,7 @@ import type { GenerateOptions } from "./schedule/generate.ts";
 import type { Counts } from "./engine/recorder.ts";
 import type { Profile, Schedule } from "./schedule/schedule.ts";
 import { scheduleIn } from "./schedule/schedule-file.ts";
+import { invocation } from "./util/invocation.ts";
 import { shellWord } from "./util/shell-quote.ts";
 import type { Violation } from "./engine/trace.ts";
 
@@ -92,9 +93,12 @@ export function commandOf({ seed, nodes, profile, seconds, rate, file }: SeedTas
   if (file !== undefined) return commandOfFile(file);
   const size = nodes === undefined ? "" : ` --nodes ${nodes}`;
   const load = rate === undefined ? "" : ` --rate ${rate}`;
-  return `npm run sim -- --seed ${seed} --profile ${profile} --seconds ${seconds}${size}${load}`;
+  return invocation(
+    "sim",
+    `--seed ${seed} --profile ${profile} --seconds ${seconds}${size}${load}`,
+  );
 }
 
 export function commandOfFile(file: string): string {
-  return `npm run sim -- --schedule ${shellWord(file)}`;
+  return invocation("sim", `--schedule ${shellWord(file)}`);
 }

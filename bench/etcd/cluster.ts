@@ -3,18 +3,20 @@
 import { execFile } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
+import { PACKAGE_FOLDER } from "../files.ts";
 import type { Job } from "../load/job.ts";
+import { placeAt } from "../long-line.ts";
+import type { Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
 import type { Leader, Replicated, SingleServer } from "../system.ts";
 import { isLeader, untilReadable, writeToAny } from "./gateway.ts";
 
-const SOURCES = fileURLToPath(new URL("../../../bench/etcd/load", import.meta.url));
+const SOURCES = join(PACKAGE_FOLDER, "bench/etcd/load");
 
 /** Debian's packages that the load program needs. */
 const GO_PACKAGES = "golang-go golang-etcd-server-dev";
@@ -51,20 +53,24 @@ export class EtcdSystem implements SingleServer, Replicated {
   readonly #tools: EtcdTools;
   readonly #folder: string;
   readonly #basePort: number;
-  readonly #size: number;
+  /** The places at which the members reach each other. Clients use other ports. */
+  readonly #peers: readonly Place[];
   #members: ChildProcess[] = [];
   #load: Child | undefined;
 
-  private constructor(tools: EtcdTools, folder: string, basePort: number, size: number) {
+  private constructor(tools: EtcdTools, folder: string, basePort: number, peers: readonly Place[]) {
     this.#tools = tools;
     this.#folder = folder;
     this.#basePort = basePort;
-    this.#size = size;
+    this.#peers = peers;
   }
 
-  static async start(tools: EtcdTools, size: number): Promise<EtcdSystem> {
+  /** `rttMs` is the round trip between the members. */
+  static async start(tools: EtcdTools, size: number, rttMs?: number): Promise<EtcdSystem> {
     const folder = scratchFolder("bench-etcd");
-    const system = new EtcdSystem(tools, folder, await freeBasePort(2 * size), size);
+    const base = await freeBasePort(2 * size);
+    const peers = Array.from({ length: size }, (_, n) => placeAt(base + 2 * n + 1, rttMs));
+    const system = new EtcdSystem(tools, folder, base, await Promise.all(peers));
     system.#spawn();
     await system.#startLoad();
     return system;
@@ -123,23 +129,23 @@ export class EtcdSystem implements SingleServer, Replicated {
 
   async stop(): Promise<void> {
     await this.#end();
+    for (const { line } of this.#peers) line?.[Symbol.dispose]();
     removeScratch(this.#folder);
   }
 
   #spawn(): void {
-    this.#members = Array.from({ length: this.#size }, (_, n) => this.#spawnMember(n));
+    this.#members = this.#peers.map((_, n) => this.#spawnMember(n));
   }
 
   #spawnMember(at: number): ChildProcess {
-    const peerUrl = (n: number): string => `http://127.0.0.1:${this.#basePort + 2 * n + 1}`;
-    const peers = Array.from({ length: this.#size }, (_, n) => `m${n}=${peerUrl(n)}`);
+    const peers = this.#peers.map(({ address }, n) => `m${n}=http://${address}`);
     const flags = {
       name: `m${at}`,
       "data-dir": join(this.#folder, `m${at}`),
       "listen-client-urls": this.#clientUrl(at),
       "advertise-client-urls": this.#clientUrl(at),
-      "listen-peer-urls": peerUrl(at),
-      "initial-advertise-peer-urls": peerUrl(at),
+      "listen-peer-urls": `http://${this.#peers[at]?.listen}`,
+      "initial-advertise-peer-urls": `http://${this.#peers[at]?.address}`,
       "initial-cluster": peers.join(),
       "quota-backend-bytes": MAX_BYTES,
     };

@@ -1,12 +1,14 @@
 /** The adapters of quorate. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { Keyv } from "keyv";
-import { Server } from "socket.io";
-import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
 import type { KvClient } from "../../src/index.ts";
+import { library } from "../libraries.ts";
 import type { Adapters } from "../load/adapters.ts";
 import { importFrom } from "./build.ts";
+
+const { Keyv } = library("keyv");
+const { Server } = library("socket.io");
+const { ClusterAdapterWithHeartbeat } = library("socket.io-adapter");
 
 export async function adaptersOf(db: KvClient, build: string): Promise<Adapters> {
   const { keyvStore, rateLimitStore, sessionStore, socketIoAdapter } = await importFrom(

@@ -7,12 +7,14 @@ import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
+import type * as Client from "../../src/raft/client/index.ts";
 import type * as Core from "../../src/raft/core/index.ts";
 import type * as Adapters from "../../src/store/adapters/index.ts";
 import type * as Main from "../../src/index.ts";
 import type * as Library from "../../src/raft/index.ts";
+import { PACKAGE_FOLDER } from "../files.ts";
 
 export interface Build {
   readonly name: "quorate" | "other build";
@@ -34,10 +36,7 @@ interface Manifest {
   readonly exports: object;
 }
 
-export const THIS_BUILD: Build = {
-  name: "quorate",
-  folder: fileURLToPath(new URL("../../..", import.meta.url)),
-};
+export const THIS_BUILD: Build = { name: "quorate", folder: PACKAGE_FOLDER };
 
 /** Returns the build in a folder, or a message that says why it cannot be used. */
 export function otherBuild(folder: string): Build | string {
@@ -65,10 +64,19 @@ export async function importFrom<Name extends keyof Exports>(
 
 /** Imports `quorate/raft`. Version 0.2.0 has its exports in three entry points. */
 export async function libraryOf(folder: string): Promise<typeof Library> {
-  const isOld = !("./raft" in manifestOf(folder).exports);
-  const names = isOld ? ["quorate", "quorate/storage", "quorate/tcp"] : ["quorate/raft"];
+  const names = isOld(folder) ? ["quorate", "quorate/storage", "quorate/tcp"] : ["quorate/raft"];
   const parts = await Promise.all(names.map((name) => load(folder, name)));
   return Object.assign({}, ...parts) as typeof Library;
+}
+
+/** Imports `TcpClientLink`, which version 0.2.0 has in another entry point. */
+export async function linkClassOf(folder: string): Promise<typeof Client.TcpClientLink> {
+  const name = isOld(folder) ? "quorate/tcp" : "quorate/client";
+  return ((await load(folder, name)) as typeof Client).TcpClientLink;
+}
+
+function isOld(folder: string): boolean {
+  return !("./raft" in manifestOf(folder).exports);
 }
 
 function load(folder: string, name: string): Promise<unknown> {
@@ -76,12 +84,8 @@ function load(folder: string, name: string): Promise<unknown> {
 }
 
 /** Returns a function that creates clients of the build in a folder. */
-export async function clientsOf(
-  folder: string,
-  credentials: Main.Credentials = {},
-): Promise<Connect> {
-  const { connect } = await importFrom(folder, "quorate");
-  return (options) => connect({ ...credentials, ...options });
+export async function clientsOf(folder: string): Promise<Connect> {
+  return (await importFrom(folder, "quorate")).connect;
 }
 
 /** Returns the commit of a build, or its version if it is not a checkout. */

@@ -2,21 +2,25 @@
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
-import type { KvClientOptions, KvClient } from "../../src/index.ts";
 import { Child } from "../child.ts";
+import { programPath } from "../files.ts";
 import type { Job } from "../load/job.ts";
-import type { LongLine } from "../long-line.ts";
+import { placeAt } from "../long-line.ts";
+import type { LongLine, Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
 import type { Leader, Replicated, SingleServer } from "../system.ts";
-import { clientsOf, commandOf } from "./build.ts";
-import type { Build, Connect } from "./build.ts";
-import { clientCredentials, memberArguments } from "./protection.ts";
+import { clientsFor } from "./access.ts";
+import type { Access, NewClient } from "./access.ts";
+import { commandOf } from "./build.ts";
+import type { Build } from "./build.ts";
+import { UNPROTECTED } from "./protection.ts";
 import type { Protection } from "./protection.ts";
 
-const PROBE = new URL("probe.js", import.meta.url).href;
+const PROBE = pathToFileURL(programPath("quorate/probe.js")).href;
 
 /** Maximum time until a member has started and follows a leader. */
 const PATIENCE_MS = 30_000;
@@ -26,27 +30,37 @@ const DATA_PATIENCE_MS = 20 * 60_000;
 /** Settings of a client that retries so often that it hardly adds to the time until a member answers. */
 const IMPATIENT = { retryBaseMs: 2, retryMaxMs: 10 };
 
+export interface ClusterSettings {
+  readonly protection?: Protection;
+  /** Round trip between the first members, in milliseconds. */
+  readonly rttMs?: number | undefined;
+}
+
 export class QuorateSystem implements SingleServer, Replicated {
   readonly name: Build["name"];
   readonly build: Build;
-  readonly #connect: Connect;
+  /** Creates a client, which reaches the members without a delay. */
+  readonly connect: NewClient;
+  readonly #access: Access;
   readonly #protection: Protection;
   readonly #folder = scratchFolder("bench-quorate");
-  /** The address of each of the first members. */
-  readonly #peers: ReadonlyMap<string, string>;
+  /** The place of each of the first members. */
+  readonly #peers: ReadonlyMap<string, Place>;
   readonly #members = new Map<string, Child>();
   #load: Child | undefined;
 
   private constructor(
     build: Build,
-    connect: Connect,
-    peers: ReadonlyMap<string, string>,
+    access: Access,
+    connect: NewClient,
+    peers: ReadonlyMap<string, Place>,
     protection: Protection,
   ) {
     this.#protection = protection;
     this.name = build.name;
     this.build = build;
-    this.#connect = connect;
+    this.#access = access;
+    this.connect = connect;
     this.#peers = peers;
   }
 
@@ -54,13 +68,22 @@ export class QuorateSystem implements SingleServer, Replicated {
   static async start(
     build: Build,
     size: number,
-    protection: Protection = "none",
+    { protection = UNPROTECTED, rttMs }: ClusterSettings = {},
   ): Promise<QuorateSystem> {
     const base = await freeBasePort(size);
-    const ids = Array.from({ length: size }, (_, n) => `n${n + 1}`);
-    const peers = new Map(ids.map((id, n) => [id, `127.0.0.1:${base + n}`]));
-    const connect = await clientsOf(build.folder, clientCredentials(protection));
-    const system = new QuorateSystem(build, connect, peers, protection);
+    const places = await Promise.all(
+      Array.from({ length: size }, (_, n) => placeAt(base + n, rttMs)),
+    );
+    const peers = new Map(places.map((place, n) => [`n${n + 1}`, place]));
+    const ids = [...peers.keys()];
+    const shortcuts = Object.fromEntries(places.map(({ address, listen }) => [address, listen]));
+    const access: Access = {
+      folder: build.folder,
+      endpoints: places.map(({ listen }) => listen),
+      credentials: protection.clientCredentials,
+      shortcuts: rttMs === undefined ? undefined : shortcuts,
+    };
+    const system = new QuorateSystem(build, access, await clientsFor(access), peers, protection);
     try {
       await Promise.all(ids.map((id) => system.#launch(id)));
       await Promise.all(ids.map((id) => system.#untilCaughtUp(id)));
@@ -86,14 +109,10 @@ export class QuorateSystem implements SingleServer, Replicated {
     return member;
   }
 
-  connect(options: Partial<KvClientOptions> = {}): KvClient {
-    return this.#connect({ endpoints: this.endpoints, ...options });
-  }
-
   /** Starts one of the first members. It does not listen yet when this resolves. */
   #launch(id: string): Promise<void> {
-    const peers = [...this.#peers].map((peer) => peer.join("=")).join();
-    return this.#run(id, ["--peers", peers]);
+    const peers = [...this.#peers].map(([name, { address }]) => `${name}=${address}`).join();
+    return this.#run(id, ["--peers", peers, "--listen", this.#peers.get(id)?.listen ?? ""]);
   }
 
   /**
@@ -127,7 +146,7 @@ export class QuorateSystem implements SingleServer, Replicated {
     while (performance.now() < endsAt) {
       this.#member(id).throwIfEnded();
       await using client = this.connect({
-        endpoints: [this.#peers.get(id) ?? ""],
+        endpoints: [this.#peers.get(id)?.listen ?? ""],
         retryMaxMs: 100,
       });
       const status = await client.status({ timeoutMs: 1000 }).catch(() => undefined);
@@ -141,21 +160,13 @@ export class QuorateSystem implements SingleServer, Replicated {
   }
 
   async measure(job: Job): Promise<Measured> {
-    const { folder } = this.build;
-    this.#load ??= await Child.node(
-      "load-process.js",
-      "quorate",
-      folder,
-      this.#protection,
-      ...this.endpoints,
-    );
+    this.#load ??= await Child.withAccess(this.#access, "load-process.js", "quorate");
     return measureWith(this.#load, this.pids, job);
   }
 
   /** Starts a process with clients that watch a key; see `WatchJob`. */
   startWatchers(clients: number): Promise<Child> {
-    const args = [this.build.folder, String(clients), ...this.endpoints];
-    return Child.node("quorate/watch-process.js", ...args);
+    return Child.withAccess(this.#access, "quorate/watch-process.js", String(clients));
   }
 
   /** The client has default settings. */
@@ -192,16 +203,17 @@ export class QuorateSystem implements SingleServer, Replicated {
   async stop(): Promise<void> {
     await this.#load?.kill();
     await Promise.all(this.members.map((member) => member.kill()));
+    for (const { line } of this.#peers.values()) line?.[Symbol.dispose]();
     removeScratch(this.#folder);
   }
 
-  get endpoints(): string[] {
-    return [...this.#peers.values()];
+  get endpoints(): readonly string[] {
+    return this.#access.endpoints;
   }
 
   async #run(id: string, options: readonly string[]): Promise<void> {
     const node = ["node", "--id", id, "--data", join(this.#folder, id), ...options];
-    node.push(...memberArguments(this.#protection, id, this.#folder));
+    node.push(...this.#protection.memberArguments);
     const args = ["--expose-gc", "--import", PROBE, commandOf(this.build), ...node];
     this.#members.set(id, await Child.start(process.execPath, args));
   }

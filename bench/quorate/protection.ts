@@ -1,42 +1,47 @@
-/** The credentials of members and clients in the section `security`. They are public, and members only listen on loopback. */
+/** The credentials of members and clients in the section `security`. Members only listen on loopback. */
 
+import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createToken } from "../../src/raft/transport/tokens.ts";
+import { promisify } from "node:util";
+import { scratchFolder } from "../../sim/util/scratch.ts";
+import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
 import type { Credentials } from "../../src/raft/transport/authentication.ts";
-import { THIS_BUILD } from "./build.ts";
 
-export type Protection = "none" | "secret" | "certificates";
-
-const SECRET = "0".repeat(64);
-
-/** Returns options of `quorate node`. The file of a secret is written to `folder`. */
-export function memberArguments(protection: Protection, id: string, folder: string): string[] {
-  if (protection === "none") return [];
-  if (protection === "certificates")
-    return [
-      "--tls-cert",
-      pathOf(`${id}.crt`),
-      "--tls-key",
-      pathOf(`${id}.key`),
-      "--tls-ca",
-      pathOf("ca.crt"),
-    ];
-  const file = join(folder, `${id}.secret`);
-  writeFileSync(file, SECRET);
-  return ["--secret-file", file];
+export interface Protection {
+  /** Options of `quorate node`. */
+  readonly memberArguments: readonly string[];
+  readonly clientCredentials: Credentials;
 }
 
-export function clientCredentials(protection: Protection): Credentials {
-  if (protection === "none") return {};
-  if (protection === "secret") return { secret: createToken(SECRET, "client") };
-  return { tls: { cert: read("client.crt"), key: read("client.key"), ca: read("ca.crt") } };
+export const UNPROTECTED: Protection = { memberArguments: [], clientCredentials: {} };
+
+export function withSecret(): Protection {
+  const secret = createSecret();
+  const file = join(scratchFolder("bench-secret"), "secret");
+  writeFileSync(file, secret);
+  return {
+    memberArguments: ["--secret-file", file],
+    clientCredentials: { secret: createToken(secret, "client") },
+  };
 }
 
-function read(name: string): Buffer {
-  return readFileSync(pathOf(name));
-}
-
-function pathOf(name: string): string {
-  return join(THIS_BUILD.folder, "test/transport/certificates", name);
+/** Three members and their clients share one certificate, which is its own authority. Resolves with `undefined` if `openssl` cannot make it. */
+export async function withCertificates(): Promise<Protection | undefined> {
+  const folder = scratchFolder("bench-certificate");
+  const request = [
+    "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout key -out cert",
+    "-subj /CN=quorate/OU=quorate-member -addext subjectAltName=DNS:n1,DNS:n2,DNS:n3",
+  ];
+  try {
+    await promisify(execFile)("openssl", request.join(" ").split(" "), { cwd: folder });
+  } catch {
+    return undefined;
+  }
+  const [certFile, keyFile] = [join(folder, "cert"), join(folder, "key")];
+  const [cert, key] = [readFileSync(certFile, "utf8"), readFileSync(keyFile, "utf8")];
+  return {
+    memberArguments: ["--tls-cert", certFile, "--tls-key", keyFile, "--tls-ca", certFile],
+    clientCredentials: { tls: { cert, key, ca: cert } },
+  };
 }

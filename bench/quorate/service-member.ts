@@ -1,5 +1,7 @@
 /** A process that calls `embed`: `service-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
+import { pathToFileURL } from "node:url";
+import { programPath } from "../files.ts";
 import { withAdapters } from "../load/adapters.ts";
 import type { Job } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
@@ -18,7 +20,7 @@ const db = await embed({
   id,
   peers: members.map((member) => `${member.id}=${member.address}`).join(),
   data: folder,
-  machines: new URL("./counter-machine.js", import.meta.url),
+  machines: pathToFileURL(programPath("quorate/counter-machine.js")),
   thread,
   // Version 0.2.0 refuses this option.
   ...(consistency && { consistency }),
@@ -27,7 +29,7 @@ if (keepsReading === true) {
   const keys = new Keys({ random: true });
   setInterval(() => void db.get(keys.next()).catch(() => undefined), 1);
 }
-const target = withAdapters(new QuorateTarget(() => db, []), async () =>
+const target = withAdapters(new QuorateTarget(() => db), async () =>
   (await import("./adapters.ts")).adaptersOf(db, build),
 );
 serveJobs(

@@ -4,20 +4,22 @@ import type { KvClient } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import { settle } from "../load/target.ts";
 import type { Outcome, Target } from "../load/target.ts";
-import type { Connect } from "./build.ts";
 import { counter } from "./counter-machine.ts";
 import { JobClients } from "./job-clients.ts";
 
 export class QuorateTarget implements Target {
   readonly #connect: () => KvClient;
+  readonly #prefix: string;
   readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
 
   #query: ((key: string) => Promise<unknown>) | undefined;
 
-  constructor(connect: Connect, endpoints: readonly string[]) {
-    this.#connect = () => connect({ endpoints });
+  /** The keys of plain puts and gets begin with `prefix`. */
+  constructor(connect: () => KvClient, prefix = "") {
+    this.#connect = connect;
+    this.#prefix = prefix;
   }
 
   async prepare(job: Job): Promise<void> {
@@ -32,12 +34,12 @@ export class QuorateTarget implements Target {
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
-    const whole = this.#query === undefined ? key : `counter/texts/${key}`;
+    const whole = this.#query === undefined ? this.#prefix + key : `counter/texts/${key}`;
     settle(this.#increment?.(key) ?? this.#client(token).put(whole, value), token, outcome);
   }
 
   get(token: number, key: string, outcome: Outcome): void {
-    settle(this.#query?.(key) ?? this.#client(token).get(key), token, outcome);
+    settle(this.#query?.(key) ?? this.#client(token).get(this.#prefix + key), token, outcome);
   }
 
   lock(token: number, outcome: Outcome): void {

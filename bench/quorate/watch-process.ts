@@ -1,5 +1,5 @@
 /**
- * A process with clients that watch one key, each with its own connection: `watch-process.js FOLDER CLIENTS ENDPOINT...`. It is ready when
+ * A process with clients that watch one key, each with its own connection: `watch-process.js CLIENTS` with an `Access`. It is ready when
  * all of them have received the state. See `WatchJob`.
  */
 
@@ -8,7 +8,7 @@ import type { KvEvent } from "../../src/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { LoadResult, WatchJob } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { clientsOf } from "./build.ts";
+import { clientsFor, givenAccess } from "./access.ts";
 
 const KEY = "watched";
 
@@ -21,10 +21,9 @@ const HANDLING_MS = 100;
 /** Maximum time until all clients have received a change. */
 const PATIENCE_MS = 20_000;
 
-const [folder = "", text = "", ...endpoints] = process.argv.slice(2);
-const connect = await clientsOf(folder);
-const clients = Number(text);
-const writer = connect({ endpoints });
+const connect = await clientsFor(givenAccess());
+const clients = Number(process.argv[2]);
+const writer = connect();
 /** Latencies of the current change. */
 let latency = new Histogram();
 let onArrival = (): void => undefined;
@@ -35,7 +34,7 @@ tellParent({ type: "ready" });
 
 /** Resolves when a new client has received the state. */
 async function open(): Promise<void> {
-  const events = connect({ endpoints }).watch({ key: KEY });
+  const events = connect().watch({ key: KEY });
   await events.next();
   void follow(events);
 }

@@ -1,18 +1,20 @@
 /** The usual adapters for Redis, with their default settings. */
 
-import KeyvRedis from "@keyv/redis";
-import { createAdapter } from "@socket.io/redis-adapter";
-import { RedisStore as SessionStore } from "connect-redis";
-import { Keyv } from "keyv";
-import { RedisStore as LimitStore } from "rate-limit-redis";
-import { createClient } from "redis";
-import { Server } from "socket.io";
+import { library } from "../libraries.ts";
 import type { Adapters } from "../load/adapters.ts";
+
+const { default: KeyvRedis } = library("@keyv/redis");
+const { createAdapter } = library("@socket.io/redis-adapter");
+const { RedisStore: SessionStore } = library("connect-redis");
+const { Keyv } = library("keyv");
+const { RedisStore: LimitStore } = library("rate-limit-redis");
+const { createClient } = library("redis");
+const { Server } = library("socket.io");
 
 export async function adaptersOf(url: string): Promise<Adapters> {
   const open = () => createClient({ url }).connect();
   const client = await open();
-  const newServer = async (): Promise<Server> => {
+  const newServer = async () => {
     const subscriber = await open();
     const server = new Server({ adapter: createAdapter(client, subscriber) });
     // Redis answers this after the subscriptions.

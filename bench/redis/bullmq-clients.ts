@@ -1,10 +1,13 @@
 /** Clients of BullMQ that add jobs to a queue on one Redis and run them, with the settings that make it fastest. */
 
-import { Queue, Worker } from "bullmq";
+import type { Queue } from "bullmq";
+import { library } from "../libraries.ts";
 import { jobDataOf, MAX_RUNNING } from "../load/job-data.ts";
 import type { JobData } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome } from "../load/target.ts";
+
+const bullmq = library("bullmq");
 
 const NAME = "jobs";
 
@@ -22,12 +25,12 @@ export class BullmqClients {
   static async start(endpoint: string, { connections }: Job): Promise<BullmqClients> {
     const port = Number(endpoint.split(":").at(-1));
     const connection = { host: "127.0.0.1", port, maxRetriesPerRequest: null };
-    const started = new BullmqClients(new Queue(NAME, { connection }));
+    const started = new BullmqClients(new bullmq.Queue(NAME, { connection }));
     // quorate does not keep finished jobs either.
     const removeOnComplete = { count: 0 };
     const options = { connection, concurrency: MAX_RUNNING / connections, removeOnComplete };
     for (let n = 0; n < connections; n += 1) {
-      const worker = new Worker<JobData>(NAME, (job) => started.#run(job.data), options);
+      const worker = new bullmq.Worker<JobData>(NAME, (job) => started.#run(job.data), options);
       worker.on("completed", ({ data }) => started.#outcome?.done(data.writer));
       await worker.waitUntilReady();
     }

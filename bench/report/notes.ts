@@ -11,7 +11,7 @@ export interface Note {
 }
 
 export function notesOf(results: Results): Note[] {
-  const { figures, machine, versions, command, tookMs, quietness, failures, absent } = results;
+  const { figures, versions, command, tookMs, quietness, failures, absent } = results;
   const hasRatios = figures.some(({ system }) => system !== "quorate");
   const names = Object.entries(versions).map((pair) => pair.join(" "));
   const ratios = hasRatios ? " A ratio is quorate divided by the system to its left." : "";
@@ -21,7 +21,7 @@ export function notesOf(results: Results): Note[] {
     ...(figures.some(({ system }) => system === "Redis" || system === "BullMQ")
       ? [{ text: "Redis is one server that syncs every write. It has no replica." }]
       : []),
-    { text: `${machine}. A sync of 4 KiB took ${quietness.syncMs.toFixed(2)} ms.` },
+    ...placeNotes(results),
     { text: `${names.join(", ")}. \`${command}\` took ${(tookMs / 1000).toFixed(0)} s.` },
     quietnessNote(quietness),
     ...(results.wasWarm ? [] : [{ text: cold, isWarning: true }]),
@@ -32,6 +32,15 @@ export function notesOf(results: Results): Note[] {
     ...results.errors.map((text) => ({ text, isWarning: true })),
     ...absent.map((text) => ({ text })),
   ];
+}
+
+function placeNotes({ machine, quietness, rttMs, running }: Results): Note[] {
+  if (running !== undefined)
+    return [{ text: `The cluster at ${running}.` }, { text: `The load came from ${machine}.` }];
+  const local = { text: `${machine}. A sync of 4 KiB took ${quietness.syncMs.toFixed(2)} ms.` };
+  if (rttMs === undefined) return [local];
+  const text = `A relay added ${rttMs} ms to each round trip between members. Clients had no delay.`;
+  return [{ text }, local];
 }
 
 function quietnessNote({ othersShare }: Quietness): Note {

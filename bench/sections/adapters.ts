@@ -12,6 +12,16 @@ import { variantOf } from "../system.ts";
 const KEYS = 1000;
 const MANY = 64;
 
+const LIBRARIES = ["keyv", "socket.io", "socket.io-adapter"] as const;
+const REDIS_LIBRARIES = [
+  "@keyv/redis",
+  "@socket.io/redis-adapter",
+  "connect-redis",
+  "ioredis",
+  "rate-limit-redis",
+  "redis",
+] as const;
+
 const CALLS: Readonly<Record<string, Pick<Job, "adapter" | "operation">>> = {
   "session read": { adapter: "session", operation: "get" },
   "session write": { adapter: "session", operation: "put" },
@@ -22,9 +32,14 @@ const CALLS: Readonly<Record<string, Pick<Job, "adapter" | "operation">>> = {
 };
 
 export async function measureAdapters(run: Run, clusters: Clusters): Promise<void> {
+  const hasLibraries = clusters.hasLibraries("measure the adapters", LIBRARIES);
+  const hasRedis =
+    clusters.compared.hasRedis &&
+    clusters.hasLibraries("compare with the adapters for Redis", REDIS_LIBRARIES);
+  if (!hasLibraries) return;
   const options = { snapshots: true, thread: true, consistency: "lease" } as const;
   const services = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, options));
-  const redis = await clusters.add(clusters.compared.hasRedis && IoredisServices.start());
+  const redis = await clusters.add(hasRedis && IoredisServices.start());
   const systems = [...services, ...redis.map((system) => variantOf(system, "Redis", {}))];
   for (const [name, call] of Object.entries(CALLS)) {
     const job = { ...call, keys: KEYS, concurrency: MANY, connections: 1, atFollower: true };

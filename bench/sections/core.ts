@@ -1,12 +1,12 @@
 /** Section `core`: proposals per second and memory per proposal of three cores without I/O. */
 
 import { execFile } from "node:child_process";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { Clusters } from "../clusters.ts";
+import { programPath } from "../files.ts";
 import type { Run } from "../run.ts";
 
-const SCRIPT = fileURLToPath(new URL("../core/main.js", import.meta.url));
+const SCRIPT = programPath("core/main.js");
 const BATCHES = [1, 64];
 
 /** A young generation that is large enough to avoid garbage collection. */

@@ -7,6 +7,7 @@ import type { Job } from "../load/job.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
+import { withCertificates, withSecret } from "../quorate/protection.ts";
 import type { Run } from "../run.ts";
 import { variantOf } from "../system.ts";
 import type { System } from "../system.ts";
@@ -35,7 +36,7 @@ export async function measureWrites(run: Run, clusters: Clusters): Promise<void>
 
 /** Redis is left out, because a single server need not ask others whether it still leads. */
 export async function measureReads(run: Run, clusters: Clusters): Promise<void> {
-  const systems = [...(await clusters.quorate()), ...(await clusters.etcd())];
+  const systems = [...(await clusters.stores()), ...(await clusters.etcd())];
   await withClients(run, systems, "reads", () => ({ operation: "get" }));
 }
 
@@ -123,7 +124,7 @@ export async function measureEmbedded(run: Run, clusters: Clusters): Promise<voi
 
 export async function measureMembers(run: Run, clusters: Clusters): Promise<void> {
   for (const count of MEMBERS) {
-    const systems = await clusters.ofEachBuild((build) => QuorateSystem.start(build, count));
+    const systems = await clusters.quorateOf(count);
     await run.measureLoad(systems, { what: "writes", load: { count, unit: "members" }, job: {} });
     await clusters.stop();
   }
@@ -142,8 +143,14 @@ export async function measureValues(run: Run, clusters: Clusters): Promise<void>
 
 export async function measureSecurity(run: Run, clusters: Clusters): Promise<void> {
   const systems: System[] = await clusters.add(QuorateSystem.start(THIS_BUILD, 3));
+  const protections = { secret: withSecret(), certificates: await withCertificates() };
+  if (protections.certificates === undefined)
+    clusters.hints.add("To measure certificates, install OpenSSL: `apt install openssl`.");
   for (const kind of ["secret", "certificates"] as const) {
-    const started = await clusters.add(QuorateSystem.start(THIS_BUILD, 3, kind));
+    const protection = protections[kind];
+    const started = await clusters.add(
+      protection && QuorateSystem.start(THIS_BUILD, 3, { protection }),
+    );
     systems.push(...started.map((system) => variantOf(system, kind, {})));
   }
   await run.measureLoad(systems, {
@@ -155,7 +162,7 @@ export async function measureSecurity(run: Run, clusters: Clusters): Promise<voi
 
 async function writers(clusters: Clusters): Promise<System[]> {
   return [
-    ...(await clusters.quorate()),
+    ...(await clusters.stores()),
     ...(await clusters.etcd()),
     ...(await clusters.redis()),
     ...(await clusters.bareLine("tcp")),
@@ -163,9 +170,12 @@ async function writers(clusters: Clusters): Promise<System[]> {
 }
 
 async function queues(clusters: Clusters): Promise<System[]> {
+  const hasBullmq =
+    clusters.compared.hasRedis &&
+    clusters.hasLibraries("compare with BullMQ", ["bullmq", "ioredis"]);
   return [
     ...(await clusters.quorate()),
-    ...(await clusters.redis()).map((redis) => ({
+    ...(hasBullmq ? await clusters.redis() : []).map((redis) => ({
       ...variantOf(redis, "BullMQ", { connections: BULLMQ_WORKERS }),
       // Its workers run in Node.
       isNative: false,

@@ -33,16 +33,14 @@ export async function measureServiceReads(run: Run, clusters: Clusters): Promise
       run.record(system, { what }, 1e6 / perSecond);
     });
   };
-  const redis = (): Promise<System[]> =>
-    clusters.add(clusters.compared.hasRedis && IoredisServices.start());
 
   const leased = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, WITH_LEASES));
-  const withLeases = [...leased, ...(await redis())];
+  const withLeases = [...leased, ...(await ioredis(clusters))];
   await compare("µs per get, lease", withLeases);
   await compare("µs per query, lease", withLeases, { inMachine: true });
   await clusters.stop();
   const usual = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, SERVICE));
-  await compare("µs per get, default", [...usual, ...(await redis())]);
+  await compare("µs per get, default", [...usual, ...(await ioredis(clusters))]);
 }
 
 /** Measures what writes pay while each service makes a lease read every millisecond. */
@@ -76,7 +74,7 @@ export async function measureYcsb(run: Run, clusters: Clusters): Promise<void> {
   const systems = [
     ...(await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, WITH_LEASES))),
     ...usual.map((system) => variantOf(system, "no leases", {})),
-    ...(await clusters.add(clusters.compared.hasRedis && IoredisServices.start())),
+    ...(await ioredis(clusters)),
   ];
   const load = { count: 3 * CALLERS_PER_SERVICE, unit: "callers" };
   for (const system of systems) await fill(run, system, {});
@@ -89,6 +87,12 @@ export async function measureYcsb(run: Run, clusters: Clusters): Promise<void> {
       run.record(system, { what, load }, (await run.measure(system, job)).perSecond),
     );
   }
+}
+
+function ioredis(clusters: Clusters): Promise<System[]> {
+  const isThere =
+    clusters.compared.hasRedis && clusters.hasLibraries("compare with ioredis", ["ioredis"]);
+  return clusters.add(isThere && IoredisServices.start());
 }
 
 async function fill(run: Run, system: System, job: Partial<Job>): Promise<void> {

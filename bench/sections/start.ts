@@ -1,15 +1,15 @@
 /** Section `start`: a service that calls `embed`, from the start of its process to its first write. */
 
 import { execFile } from "node:child_process";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
 import type { Clusters } from "../clusters.ts";
+import { programPath } from "../files.ts";
 import type { Build } from "../quorate/build.ts";
 import type { FirstWrite } from "../quorate/first-write.ts";
 import type { Run } from "../run.ts";
 
-const SCRIPT = fileURLToPath(new URL("../quorate/first-write.js", import.meta.url));
+const SCRIPT = programPath("quorate/first-write.js");
 const START_WITHIN_MS = 60_000;
 
 export async function measureStart(run: Run, { builds }: Clusters): Promise<void> {

@@ -12,6 +12,7 @@ import type { RunName } from "./report.ts";
 import { runProfile } from "../profiles/run.ts";
 import { sizeOf, shrink } from "./shrink.ts";
 import type { Schedule } from "../schedule/schedule.ts";
+import { invocation, IS_PACKAGED } from "../util/invocation.ts";
 import { shellWord } from "../util/shell-quote.ts";
 import { writeOutput } from "../util/writable.ts";
 import type { Outcome } from "../cluster/outcome.ts";
@@ -45,7 +46,7 @@ export async function explain(
   });
   const { outcome, events } = await recorded(shrunk.schedule);
   const path = join(folder, `${violation.property.toLowerCase()}-seed-${schedule.seed}`);
-  const command = `npm run sim -- --schedule ${shellWord(`${path}.json`)}`;
+  const command = invocation("sim", `--schedule ${shellWord(`${path}.json`)}`);
   // Shrinking may have changed the seed of the schedule. The report shows the original one.
   const run = { name: `seed ${schedule.seed}, shrunk`, command };
   // `violated` is only for readers. It replaces that of a schedule that was read from a file.
@@ -65,7 +66,9 @@ export async function explain(
     ...(problem === undefined ? [] : [`  ${problem}`]),
     `  replay:     ${command}   (hash ${outcome.hash})`,
     `  report:     ${path}.html`,
-    `  keep test:  mv ${shellWord(`${path}.json`)} ${REGRESSIONS_FOLDER}/`,
+    IS_PACKAGED
+      ? `  next:       please report this bug of quorate, and attach ${path}.json`
+      : `  keep test:  mv ${shellWord(`${path}.json`)} ${REGRESSIONS_FOLDER}/`,
     "",
   ].join("\n");
 }

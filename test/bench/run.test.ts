@@ -70,7 +70,7 @@ test("the measurements of the default run with etcd and Redis take less than 90 
   const { run, jobs, system } = setUp();
   const [quorate, etcd, redis] = [system("quorate"), system("etcd"), system("Redis")];
   const clusters = {
-    quorate: async () => [quorate],
+    stores: async () => [quorate],
     etcd: async () => [etcd],
     redis: async () => [redis],
     bareLine: async () => [],

@@ -24,8 +24,8 @@ const DEFAULT_TIMEOUT_MS = 5000;
 /** Bounds of a duration in milliseconds. */
 export const DURATION = { min: 1, max: 86_400_000 } as const;
 
-type TlsFlags = { readonly tlsCert?: string; readonly tlsKey?: string; readonly tlsCa?: string };
-type CredentialFlags = TlsFlags & { readonly secretFile?: string };
+type TlsFlags = { readonly [Flag in "tlsCert" | "tlsKey" | "tlsCa"]?: string | undefined };
+type CredentialFlags = TlsFlags & { readonly secretFile?: string | undefined };
 type ConnectionFlags = CredentialFlags & { readonly endpoints?: string };
 
 /** Values of the options that `asClient` declares. */

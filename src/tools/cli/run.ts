@@ -95,6 +95,12 @@ export const COMMANDS: Readonly<
   ],
 };
 
+/** The summaries of the programs in the folders next to `src`. Each reads `process.argv`, has its own help, and sets the exit code. */
+const PROGRAMS: Readonly<Record<string, string>> = {
+  sim: "test quorate in simulated clusters with random faults",
+  bench: "measure writes, reads and failover, on this machine or in a running cluster",
+};
+
 const EPILOGUE = `
 "quorate help COMMAND" shows all options of a command.
 
@@ -128,6 +134,7 @@ export async function run(given: readonly string[]): Promise<number> {
   // The help command of commander shows neither the page of an action, nor an error for an unknown command.
   const args =
     first === "help" ? [...rest.filter((word) => !word.startsWith("-")), "--help"] : given;
+  if (Object.hasOwn(PROGRAMS, args[0] ?? "")) return runProgram(args);
   const program = new Command("quorate")
     .description("A replicated key-value store, built on the Raft consensus algorithm.")
     .version(version(), "-v, --version", "print the version")
@@ -139,6 +146,7 @@ export async function run(given: readonly string[]): Promise<number> {
     if (name === args[0]) (await load())(command);
     program.addCommand(command);
   }
+  for (const [name, summary] of Object.entries(PROGRAMS)) program.command(name).summary(summary);
   configure(program, []);
   if (args[0]?.startsWith("-") === false && !Object.hasOwn(COMMANDS, args[0]))
     throw new UsageError(unknown(program, args[0]));
@@ -149,6 +157,13 @@ export async function run(given: readonly string[]): Promise<number> {
     if (error instanceof Exit) return error.code;
     throw error;
   }
+}
+
+/** Runs one of `PROGRAMS` in this process, so that it gets each signal only once. */
+async function runProgram([name, ...args]: readonly string[]): Promise<number> {
+  process.argv = [...process.argv.slice(0, 2), ...args];
+  await import(new URL(`../../../${name}/main.js`, import.meta.url).href);
+  return Number(process.exitCode ?? 0);
 }
 
 /** Sets how a command and its actions show help and report invalid arguments. `path` has the names after `quorate`. */

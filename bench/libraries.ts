@@ -1,0 +1,59 @@
+/** Loads the libraries of other systems. The package does not depend on them, so users install those that they want to compare with. */
+
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import type * as KeyvRedis from "@keyv/redis";
+import type * as SocketIoRedis from "@socket.io/redis-adapter";
+import type * as Bullmq from "bullmq";
+import type * as ConnectRedis from "connect-redis";
+import type * as Ioredis from "ioredis";
+import type * as Keyv from "keyv";
+import type * as RateLimitRedis from "rate-limit-redis";
+import type * as Redis from "redis";
+import type * as SocketIo from "socket.io";
+import type * as SocketIoAdapter from "socket.io-adapter";
+import { codeOf } from "../src/raft/errors.ts";
+import { PACKAGE_FOLDER } from "./files.ts";
+
+interface Libraries {
+  readonly "@keyv/redis": typeof KeyvRedis;
+  readonly "@socket.io/redis-adapter": typeof SocketIoRedis;
+  readonly bullmq: typeof Bullmq;
+  readonly "connect-redis": typeof ConnectRedis;
+  readonly ioredis: typeof Ioredis;
+  readonly keyv: typeof Keyv;
+  readonly "rate-limit-redis": typeof RateLimitRedis;
+  readonly redis: typeof Redis;
+  readonly "socket.io": typeof SocketIo;
+  readonly "socket.io-adapter": typeof SocketIoAdapter;
+}
+
+export type Library = keyof Libraries;
+
+const require = createRequire(join(PACKAGE_FOLDER, "package.json"));
+
+/** Throws if the library is not installed. */
+export function library<Name extends Library>(name: Name): Libraries[Name] {
+  return require(pathOf(name) ?? name) as Libraries[Name];
+}
+
+/** Returns the command that installs the missing libraries, in the versions that the benchmark is tested with. `undefined` if none is missing. */
+export function installCommand(names: readonly Library[]): string | undefined {
+  const { devDependencies: versions } = require("./package.json") as {
+    readonly devDependencies?: Partial<Record<Library, string>>;
+  };
+  const missing = names
+    .filter((name) => pathOf(name) === undefined)
+    .map((name) => `${name}@${versions?.[name] ?? "latest"}`);
+  return missing.length === 0 ? undefined : `npm install --save-dev ${missing.join(" ")}`;
+}
+
+/** Looks in the user's project first, because quorate may be installed globally or in the cache of npx. */
+function pathOf(name: Library): string | undefined {
+  try {
+    return require.resolve(name, { paths: [process.cwd(), PACKAGE_FOLDER] });
+  } catch (error) {
+    if (codeOf(error) === "MODULE_NOT_FOUND") return undefined;
+    throw error;
+  }
+}

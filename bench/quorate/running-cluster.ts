@@ -1,0 +1,112 @@
+/** A cluster that the user runs. The benchmark is only a client of it, and writes only below a prefix of its own. */
+
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { shellWord } from "../../sim/util/shell-quote.ts";
+import type { KvClient } from "../../src/index.ts";
+import { describeFailure } from "../../src/tools/cli/failures.ts";
+import { Child } from "../child.ts";
+import type { Job } from "../load/job.ts";
+import type { Measured } from "../measured.ts";
+import type { Endpoints } from "../options.ts";
+import { measureWith } from "../system.ts";
+import type { System } from "../system.ts";
+import { clientsFor } from "./access.ts";
+import type { Access } from "./access.ts";
+import { THIS_BUILD } from "./build.ts";
+
+/** Maximum duration of each call that is not a part of the load. */
+const TIMEOUT_MS = 5000;
+
+/** Writes of a killed load can still be on their way. So the keys are deleted again after a pause, until none is found. */
+const PAUSE_MS = 1000;
+const MAX_DELETIONS = 5;
+
+export class RunningCluster implements System {
+  readonly name = "quorate";
+  readonly prefix: string = `quorate-bench-${randomBytes(6).toString("hex")}/`;
+  /** The endpoints, the number of members and the version of the leader, as words. */
+  readonly description: string;
+  readonly #access: Access;
+  readonly #client: KvClient;
+  #load: Promise<Child> | undefined;
+  #mayHaveKeys = false;
+  #leaving: Promise<void> | undefined;
+  #problem = "";
+
+  private constructor(access: Access, client: KvClient, description: string) {
+    this.#access = { ...access, prefix: this.prefix };
+    this.#client = client;
+    this.description = description;
+  }
+
+  /** Rejects if no leader answers. Writes nothing. */
+  static async connect(given: Endpoints): Promise<RunningCluster> {
+    const access = { ...given, folder: THIS_BUILD.folder };
+    const client = (await clientsFor(access))({ timeoutMs: TIMEOUT_MS });
+    try {
+      await client.waitForLeader();
+      const { members, version = "unknown" } = await client.status();
+      const size = members.length === 1 ? "1 member" : `${members.length} members`;
+      return new RunningCluster(
+        access,
+        client,
+        `${given.endpoints.join()} has ${size}, and its leader has version ${version}`,
+      );
+    } catch (error) {
+      await client.close();
+      throw error;
+    }
+  }
+
+  /** A text that says how to delete the keys, as long as some may exist. */
+  get leftovers(): string | undefined {
+    if (!this.#mayHaveKeys) return undefined;
+    const endpoints = shellWord(this.#access.endpoints.join());
+    return `Keys below ${this.prefix} may be left${this.#problem}
+Delete them with the same credentials: npx quorate kv delete --prefix ${this.prefix} --endpoints ${endpoints}`;
+  }
+
+  async measure(job: Job): Promise<Measured> {
+    this.#throwIfLeft();
+    const load = await (this.#load ??= Child.withAccess(
+      this.#access,
+      "load-process.js",
+      "quorate",
+    ));
+    this.#throwIfLeft();
+    this.#mayHaveKeys = true;
+    // The members do not write to the disk of this machine.
+    return { ...(await measureWith(load, [], job)), diskBytes: undefined };
+  }
+
+  /** Ends the load. The next measurement starts a new one. */
+  async stop(): Promise<void> {
+    const load = this.#load;
+    await (await load?.catch(() => undefined))?.kill();
+    if (this.#load === load) this.#load = undefined;
+  }
+
+  /** Ends the load for good, and deletes its keys. Never rejects: see `leftovers`. Can be called more than once. */
+  leave(): Promise<void> {
+    return (this.#leaving ??= this.#leave());
+  }
+
+  async #leave(): Promise<void> {
+    try {
+      await this.stop();
+      for (let count = 0; count < MAX_DELETIONS && this.#mayHaveKeys; count += 1) {
+        if (count > 0) await sleep(PAUSE_MS);
+        const deleted = await this.#client.deletePrefix(this.prefix);
+        if (count > 0 && deleted === 0) this.#mayHaveKeys = false;
+      }
+    } catch (error) {
+      this.#problem = `: ${describeFailure(error)}`;
+    }
+    await this.#client.close();
+  }
+
+  #throwIfLeft(): void {
+    if (this.#leaving !== undefined) throw new Error("the benchmark was interrupted");
+  }
+}
