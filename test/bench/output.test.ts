@@ -23,6 +23,13 @@ describe("the command line", () => {
     });
   });
 
+  test("--all runs only the sections that write and read keys in a running cluster", () => {
+    expect(optionsFrom(["--all", "--endpoints", "a:1, b:2"])).toMatchObject({
+      plan: { sections: ["writes", "reads", "latency"] },
+      running: { endpoints: ["a:1", "b:2"] },
+    });
+  });
+
   test.each([
     ["--only cor", 'not "cor"'],
     ["--seconds 0", "--seconds takes a positive number up to 3600, not 0"],
@@ -31,6 +38,16 @@ describe("the command line", () => {
     ["--rounds 1,3", "--rounds takes one number, not 1,3"],
     ["--warm-up 0", "--warm-up takes a positive number, not 0"],
     ["--fast", "--fast"],
+    ["--rtt 0", "--rtt must be a whole number from 1 to 250, not 0"],
+    ["--rtt 20ms", "not 20ms"],
+    ["--rtt 5 --only writes,ycsb", "members, values, not with ycsb"],
+    ["--endpoints a", '--endpoints must be host:port with a port from 1 to 65535, got "a"'],
+    ["--endpoints=", 'got ""'],
+    ["--endpoints a:1 --only failover", "writes, reads, latency, not with failover"],
+    ["--endpoints a:1 --rtt 5", "--rtt is for clusters that the benchmark starts"],
+    ["--endpoints a:1 --against .", "--against is for clusters that the benchmark starts"],
+    ["--endpoints a:1 --tls-key k", "TLS needs all of"],
+    ["--secret-file s", "--secret-file needs --endpoints"],
   ])("the invalid option %s gives a sentence that names the mistake", (args, text) => {
     expect(optionsFrom(args.split(" "))).toEqual(expect.stringContaining(text));
   });

@@ -1,18 +1,19 @@
-/** Very short runs of the built benchmark: its processes start, measure and end. */
+/** Very short runs of `quorate bench`: its processes start, measure and end. */
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import type { Results } from "../../bench/results.ts";
+import { PROGRAM } from "../cli/support.ts";
+import { installedCopy } from "../setups/bundles.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
-const PROGRAM = join(ROOT, "dist/bench/main.js");
 
 async function newFolder(): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), "quorate-smoke-"));
@@ -23,7 +24,11 @@ async function newFolder(): Promise<string> {
 /** Runs the benchmark without a PATH, so that it finds no other system. */
 function bench(cwd: string, args: string): Promise<{ stdout: string; stderr: string }> {
   const options = { cwd, env: { ...process.env, PATH: "" } };
-  return promisify(execFile)(process.execPath, [PROGRAM, "--quick", ...args.split(" ")], options);
+  return promisify(execFile)(
+    process.execPath,
+    [PROGRAM, "bench", "--quick", ...args.split(" ")],
+    options,
+  );
 }
 
 /** Returns a package with the programs of this build in another place, and without the benchmark. */
@@ -101,6 +106,31 @@ test("another build is reached only through its package.json, and each build has
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
 }, 180_000);
 
+test("--rtt adds one round trip to a write, and none between the client and the leader", async () => {
+  const args = "--only writes --clients 8 --rtt 200 --seconds 1 --warm-up 0.0001 --json";
+
+  const { figures, failures } = JSON.parse(
+    (await bench(await newFolder(), args)).stdout,
+  ) as Results;
+
+  const median = figures.find(({ what }) => what === "median latency in ms")?.clusters[0]?.[0];
+  expect(failures).toEqual([]);
+  expect(median).toBeGreaterThan(195);
+  expect(median).toBeLessThan(395);
+});
+
+test("a library is found in the project of the current folder, and a missing one gives a hint", async () => {
+  const cwd = await newFolder();
+  await mkdir(join(cwd, "node_modules"));
+  await symlink(join(ROOT, "node_modules/keyv"), join(cwd, "node_modules/keyv"));
+  const args = [await installedCopy(), "bench", "--quick", "--only", "adapters"];
+
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd, env: {} });
+
+  expect(stdout).toMatch(/`npm install --save-dev socket\.io@[\d.]+ socket\.io-adapter@[\d.]+`/);
+  expect(stdout).toContain("`npx quorate bench --quick --only adapters` took");
+});
+
 test("--against refuses a folder without quorate", async () => {
   await expect(bench(await newFolder(), "--against .")).rejects.toMatchObject({
     code: 2,
@@ -119,7 +149,7 @@ test("figures are printed even if the HTML page cannot be written", async ({ ski
 
 test("closing the terminal leaves no temporary folder", async () => {
   const folder = await newFolder();
-  const running = spawn(process.execPath, [PROGRAM, "--only", "members"], {
+  const running = spawn(process.execPath, [PROGRAM, "bench", "--only", "members"], {
     cwd: folder,
     env: { ...process.env, TMPDIR: folder, PATH: "" },
     stdio: ["ignore", "ignore", "pipe"],

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { embed } from "../../src/index.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
-import { freePorts, temporaryFolder } from "../cli/support.ts";
+import { freePorts, quorate, temporaryFolder } from "../cli/support.ts";
 import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
@@ -19,6 +19,7 @@ const BLOCK_BYTES = 4096;
 interface Manifest {
   readonly scripts: Record<string, string>;
   readonly bin: Record<string, string>;
+  readonly dependencies: Record<string, string>;
   readonly exports: Record<string, string | Record<string, string>>;
 }
 
@@ -100,6 +101,9 @@ describe("the packed files", () => {
       "dist/bundles/src/store/embed/thread-main.js",
       "dist/bundles/src/tools/dashboard/page/index.html",
       "dist/bundles/sim/report/page/script.js",
+      "dist/bundles/sim/main.js",
+      "dist/bundles/bench/main.js",
+      "bench/etcd/load/main.go",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
     expect(needed.filter((path) => !isPacked(join(path)))).toEqual([]);
@@ -118,6 +122,16 @@ describe("the packed files", () => {
     const imported = /^(?!\s*(?:\*|\/[/*])).*?(?:from |import |import\()"(\.[^"]+)"/gm;
     expect(broken(/^dist\/.*\.js$/, imported)).toEqual([]);
     expect(broken(/\.d\.ts$/, imported, (name) => name.replace(/\.[jt]s$/, ".d.ts"))).toEqual([]);
+  });
+
+  test("the bundles import only modules of Node and dependencies of the package", () => {
+    const imported = /^(?:import|export) (?:.* from )?"(?!\.|node:)((?:@[^/]+\/)?[^/"]+)/gm;
+    const names = files
+      .filter(({ path }) => /^dist\/.*\.js$/.test(path))
+      .flatMap(({ path }) => [...textOf(path).matchAll(imported)].map(([, name = ""]) => name));
+
+    expect(names).toContain("commander");
+    expect(names.filter((name) => !(name in manifest.dependencies))).toEqual([]);
   });
 
   test("the packed documents link only to packed files", () => {
@@ -139,6 +153,7 @@ describe("the code that a program loads", () => {
     koffi: /\/koffi\//,
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
+    benchmark: /^dist\/bench\//,
     library: /^dist\/src\/raft\/(core|node|storage)\//,
     member: /^dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
     "two-phase commit": /^dist\/src\/store\/two-phase\//,
@@ -192,20 +207,32 @@ describe("the code that a program loads", () => {
     expect(modules).toBeLessThanOrEqual(0.5 * FORMER_FILES);
   });
 
-  test("a service with a member loads at most 55 files of the package", async () => {
-    const { bundles } = await loadedBy(`
+  test("a service with a member loads at most 55 files of the package, and neither the simulator nor the benchmark", async () => {
+    const { bundles, parts } = await loadedBy(`
       import { embed } from "quorate";
       const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });
       await db.close();`);
 
     expect(bundles).toBeLessThanOrEqual(55);
+    expect(parts).not.toContain("simulator");
+    expect(parts).not.toContain("benchmark");
   });
 
-  test("a program with a member and a simulation loads all parts", async () => {
+  test("the help of the command lists the simulator and the benchmark, and loads neither", async () => {
+    const { parts } = await loadedBy(`
+      process.argv = ["node", "quorate", "--help"];
+      await import("./${manifest.bin["quorate"]}");`);
+
+    expect(parts).toEqual([]);
+    expect((await quorate("--help")).stdout).toMatch(/^ +sim +\w.*\n +bench +\w/m);
+  });
+
+  test("a program with a member, a simulation and code of the benchmark loads all parts", async () => {
     const { parts } = await loadedBy(`
       import { embed } from "quorate";
       import "quorate/adapters";
       import "quorate/sim";
+      import "./dist/bundles/bench/quorate/counter-machine.js";
       const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });
       await db.close();`);
 

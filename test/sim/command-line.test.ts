@@ -52,10 +52,31 @@ describe("npm run sim refuses numbers that are out of range or not in decimal di
     [["--nodes", "8"], "--nodes must be a whole number from 1 to 7, not 8"],
     [["--seconds", "2.5"], "--seconds must be a whole number from 1 to 3600, not 2.5"],
     [["--rate", "0"], "--rate must be a whole number from 1 to 1000, not 0"],
+    [["--shard", "0/4"], '--shard must be I/N with I from 1 to N, not "0/4"'],
+    [["--shard", "5/4"], 'not "5/4"'],
+    [["--shard", "2"], 'not "2"'],
+    [["--shard", "1/2/3"], 'not "1/2/3"'],
+    [["--shard", ""], 'not ""'],
+    [["--seed", "9", "--shard", "1/2"], "needs a seed for each shard, but --runs is 1"],
   ])("%j", (args, text) => {
     expect(refusalOf(args)).toMatch(text);
   });
 });
+
+test.each([1, 3, 7, 10])(
+  "%i shards together run each seed once, and have almost the same size",
+  (count) => {
+    const shards = Array.from({ length: count }, (_, at) =>
+      optionsFrom(`--seed 5 --runs 10 --shard ${at + 1}/${count}`.split(" ")),
+    );
+
+    const seeds = shards.flatMap(({ seed, runs }) =>
+      Array.from({ length: runs }, (_, n) => seed + n),
+    );
+    expect(seeds).toEqual([5, 6, 7, 8, 9, 10, 11, 12, 13, 14]);
+    expect(shards.filter(({ runs }) => Math.abs(runs - 10 / count) >= 1)).toEqual([]);
+  },
+);
 
 test("the default number of workers is at most 64, even with more processors", () => {
   expect([2, 64, 96].map(workersFor)).toEqual([2, 64, 64]);

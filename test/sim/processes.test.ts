@@ -2,15 +2,17 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, extname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { runSchedule } from "../../sim/kv/run.ts";
 import { generate } from "../../sim/schedule/generate.ts";
+import { PROGRAM, temporaryFolder } from "../cli/support.ts";
+import { installedCopy } from "../setups/bundles.ts";
 
 const run = promisify(execFile);
 const built = (file: string): string =>
@@ -39,16 +41,40 @@ const LEAKS = `
   });
   console.log(JSON.stringify({ clean, leaking }));`;
 
-test("the same seeds give the same hashes in this process and in two workers of another one", async () => {
+test("the same seeds give the same hashes in this process and in two workers of quorate sim", async () => {
   const seeds = [46, 47];
   const options = "--seed 46 --runs 2 --seconds 1 --workers 2 --json";
-  const { stdout } = await run(process.execPath, [built("main.js"), ...options.split(" ")]);
+  const { stdout } = await run(process.execPath, [PROGRAM, "sim", ...options.split(" ")]);
   const lines = stdout.trim().split("\n");
   const results = lines.map((line) => JSON.parse(line) as { seed?: number; hash?: string });
   for (const seed of seeds) {
     const { hash } = await runSchedule(generate(seed, { durationMs: 1000 }));
-    expect(results).toContainEqual(expect.objectContaining({ seed, hash }));
+    const command = `npx quorate sim --seed ${seed} --profile default --seconds 1`;
+    expect(results).toContainEqual(expect.objectContaining({ seed, hash, command }));
   }
+});
+
+test("quorate sim shrinks a violation, writes below the current folder, and prints a command that replays it", async () => {
+  // In this copy of the package, a single member counts as a majority.
+  const program = await installedCopy();
+  const core = join(dirname(program), "../../raft/core/raft.bundle.js");
+  await writeFile(core, (await readFile(core, "utf8")).replace("Math.floor(count / 2) + 1", "1"));
+  const cwd = await temporaryFolder();
+  const sim = (args: string) =>
+    run(process.execPath, [program, "sim", ...args.split(" ")], { cwd }).catch(
+      (error: unknown) => error,
+    ) as Promise<{ readonly code?: number; readonly stdout: string }>;
+
+  const found = await sim("--profile raft --seed 1 --nodes 3 --seconds 1 --shrink 1");
+  const [, args = "", hash] =
+    /replay: +npx quorate sim (--schedule \S+) +\((hash \w+)/.exec(found.stdout) ?? [];
+  const replayed = await sim(`${args} --shrink 0`);
+
+  expect([found.code, replayed.code]).toEqual([1, 1]);
+  expect(replayed.stdout).toContain(hash);
+  expect(found.stdout).not.toMatch(/npm run|test\/sim/);
+  const files = await readdir(join(cwd, "sim-failures"));
+  expect(files.map((name) => extname(name)).toSorted()).toEqual([".html", ".json"]);
 });
 
 test("Ctrl-C ends a batch of runs, which prints its summary", async () => {

@@ -1,0 +1,44 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: First seed. By default, each run has new seeds.
+        required: false
+
+permissions:
+  contents: read
+
+jobs:
+  sim:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        profile: [default, members, raft]
+        shard: [1/4, 2/4, 3/4, 4/4]
+    env:
+      RUNS: 4000
+      SEED: ${{ inputs.seed }}
+      PROFILE: ${{ matrix.profile }}
+      SHARD: ${{ matrix.shard }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          cache: npm
+      - run: npm ci
+      - run: npm run sim -- --profile "$PROFILE" --seed "${SEED:-$((GITHUB_RUN_NUMBER * RUNS))}" --runs "$RUNS" --shard "$SHARD"
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: sim-failures-${{ matrix.profile }}-${{ strategy.job-index }}
+          path: sim-failures
+          if-no-files-found: ignore
