@@ -41,7 +41,7 @@ let running: RunningCluster | undefined;
 let interruption: Promise<never> | undefined;
 // A further signal does not stop the deletion, because npm repeats the Ctrl-C of the terminal.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
-  process.on(signal, () => void (interruption ??= leave().then(() => process.exit(130))));
+  process.on(signal, () => void (interruption ??= interrupt()));
 // The keys must also be deleted after the terminal was closed.
 process.stderr.on("error", () => undefined);
 
@@ -64,10 +64,12 @@ for (const name of Object.keys(process.env))
   if (name.startsWith("QUORATE_")) delete process.env[name];
 const progress = new TerminalProgress();
 if (options.running !== undefined) running = await connectTo(options.running);
-const results = await measure(
-  options,
-  await (other ? findBuild(other) : findOthers(options)),
-).finally(() => interruption ?? leave());
+let results: Results;
+try {
+  results = await measure(options, await (other ? findBuild(other) : findOthers(options)));
+} finally {
+  await (interruption ?? leave());
+}
 await interruption;
 progress.end();
 console.log(options.json ? JSON.stringify(results) : asText(results, options.isSummary));
@@ -92,6 +94,12 @@ async function connectTo(endpoints: Endpoints): Promise<RunningCluster> {
     printError(describeFailure(error));
     return process.exit(exitCodeOf(error));
   }
+}
+
+async function interrupt(): Promise<never> {
+  await leave();
+  progress.end();
+  return process.exit(130);
 }
 
 /** Deletes the keys in the running cluster, if there is one. */

@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { plural } from "../../sim/util/plural.ts";
 import { shellWord } from "../../sim/util/shell-quote.ts";
 import type { KvClient } from "../../src/index.ts";
 import { describeFailure } from "../../src/tools/cli/failures.ts";
@@ -25,7 +26,7 @@ const MAX_DELETIONS = 5;
 export class RunningCluster implements System {
   readonly name = "quorate";
   readonly prefix: string = `quorate-bench-${randomBytes(6).toString("hex")}/`;
-  /** The endpoints, the number of members and the version of the leader, as words. */
+  /** The endpoints and the number of members, as words. */
   readonly description: string;
   readonly #access: Access;
   readonly #client: KvClient;
@@ -46,13 +47,9 @@ export class RunningCluster implements System {
     const client = (await clientsFor(access))({ timeoutMs: TIMEOUT_MS });
     try {
       await client.waitForLeader();
-      const { members, version = "unknown" } = await client.status();
-      const size = members.length === 1 ? "1 member" : `${members.length} members`;
-      return new RunningCluster(
-        access,
-        client,
-        `${given.endpoints.join()} has ${size}, and its leader has version ${version}`,
-      );
+      const { members } = await client.status();
+      const description = `${given.endpoints.join(", ")} has ${plural(members.length, "member")}`;
+      return new RunningCluster(access, client, description);
     } catch (error) {
       await client.close();
       throw error;

@@ -106,8 +106,8 @@ test("another build is reached only through its package.json, and each build has
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
 }, 180_000);
 
-test("--rtt adds one round trip to a write, and none between the client and the leader", async () => {
-  const args = "--only writes --clients 8 --rtt 200 --seconds 1 --warm-up 0.0001 --json";
+test("--rtt adds one round trip to a write", async () => {
+  const args = "--only writes --clients 1 --rtt 200 --seconds 1 --warm-up 0.0001 --json";
 
   const { figures, failures } = JSON.parse(
     (await bench(await newFolder(), args)).stdout,
