@@ -24,13 +24,13 @@ export async function placeAt(port: number, rttMs: number | undefined): Promise<
 }
 
 export class LongLine implements Disposable {
-  readonly #oneWayMs: number;
+  readonly #roundTripMs: number;
   // A cluster that has failed to start must not keep the benchmark running.
   readonly #server = createServer().unref();
   #bulk = { bytes: 0, firstAt: Infinity, lastAt: 0 };
 
   constructor(roundTripMs: number) {
-    this.#oneWayMs = roundTripMs / 2;
+    this.#roundTripMs = roundTripMs;
   }
 
   /** The rate from the arrival of the first large piece of data until the delivery of the last one. */
@@ -43,8 +43,9 @@ export class LongLine implements Disposable {
   async leadTo(port: number): Promise<string> {
     this.#server.on("connection", (near) => {
       const far = connect(port, "127.0.0.1");
-      this.#forward(near, far);
-      this.#forward(far, near);
+      // Timers cut off fractions of a millisecond.
+      this.#forward(near, far, Math.ceil(this.#roundTripMs / 2));
+      this.#forward(far, near, Math.floor(this.#roundTripMs / 2));
     });
     await once(this.#server.listen(0, "127.0.0.1"), "listening");
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
@@ -56,15 +57,17 @@ export class LongLine implements Disposable {
   }
 
   /** Timers with the same delay keep their order. */
-  #forward(from: Socket, to: Socket): void {
+  #forward(from: Socket, to: Socket, delayMs: number): void {
+    const later = (action: () => void): void =>
+      void (delayMs === 0 ? action() : setTimeout(action, delayMs));
     from.setNoDelay(true).on("error", () => undefined);
-    from.on("close", () => setTimeout(() => to.destroy(), this.#oneWayMs));
+    from.on("close", () => later(() => to.destroy()));
     from.on("data", (data) => {
-      setTimeout(() => to.write(data), this.#oneWayMs);
+      later(() => to.write(data));
       if (data.length < BULK_BYTES) return;
       const now = performance.now();
       const { bytes, firstAt } = this.#bulk;
-      const lastAt = now + this.#oneWayMs;
+      const lastAt = now + delayMs;
       this.#bulk = { bytes: bytes + data.length, firstAt: Math.min(firstAt, now), lastAt };
     });
   }
