@@ -6,58 +6,62 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { Task } from "./journal.ts";
 
 /** Holds up a function at an `await`. It continues when `resume` is called, which may never happen. */
 export type Interruption = (resume: () => void) => void;
 
-/** Called at each `await`. Returns `undefined` if the function can continue. */
-export type OnAwait = () => Interruption | undefined;
-
-const listeners = new AsyncLocalStorage<OnAwait>();
-
-const constructorOfAll: PropertyDescriptor = {
-  value: Promise,
-  writable: true,
-  enumerable: false,
-  configurable: true,
-};
-
-/** Number of calls of `withInterruptions` that have not ended. */
-let users = 0;
-
-/** Calls a function. `onAwait` is called at each `await` in it, and in the functions that it calls. */
-export function interruptible<Value>(call: () => Value, onAwait: OnAwait): Value {
-  return listeners.run(onAwait, call);
+/** A call of the workload or of a handler that has begun. */
+export interface Running {
+  readonly task: Task;
+  /** Called at each `await`, and `after` each call of `db`. Returns `undefined` if the function can continue. */
+  readonly onAwait: (after?: string) => Interruption | undefined;
 }
 
-/** Makes `interruptible` work until `run` has ended. */
-export async function withInterruptions<Value>(run: () => Promise<Value>): Promise<Value> {
-  users += 1;
-  Reflect.defineProperty(Promise.prototype, "constructor", {
-    get: constructorOf,
-    enumerable: false,
-    configurable: true,
-  });
-  try {
-    return await run();
-  } finally {
-    users -= 1;
-    if (users === 0) {
-      Reflect.defineProperty(Promise.prototype, "constructor", constructorOfAll);
-      // Otherwise, all promises stay slower.
-      listeners.disable();
-    }
-  }
+const contexts = new AsyncLocalStorage<Running | undefined>();
+
+/** Calls a function. `onAwait` is called at each `await` in it, and in the functions that it calls. With `undefined`, nothing is called. */
+export function within<Value>(running: Running | undefined, call: () => Value): Value {
+  return contexts.run(running, call);
+}
+
+/** Returns the call to which the current code belongs. */
+export function runningNow(): Running | undefined {
+  return contexts.getStore();
+}
+
+/** Makes `within` work. Returns the function that restores promises. */
+export function watchAwaits(): () => void {
+  const before = Reflect.getOwnPropertyDescriptor(Promise.prototype, "constructor") ?? {};
+  Reflect.defineProperty(Promise.prototype, "constructor", { get: constructorOf });
+  return () => {
+    Reflect.defineProperty(Promise.prototype, "constructor", before);
+    // Otherwise, all promises stay slower.
+    contexts.disable();
+  };
+}
+
+/** Returns the file and the line of the user's code that runs now, such as `bank.ts:23`. */
+export function placeInCode(): string | undefined {
+  const frames = [...(new Error("here").stack ?? "").matchAll(/([^\s(]+:\d+):\d+\)?$/gm)];
+  const places = frames.map(([, place = ""]) => place.replaceAll("\\", "/"));
+  // The first frame is this function.
+  const root = places[0]?.replace(/sim\/custom\/[^/]*$/, "");
+  const foreign = [`${root}sim/`, `${root}src/`, "node:"];
+  const own = places.find((place) => !foreign.some((start) => place.startsWith(start)));
+  return own?.replace(/^.*\//, "");
 }
 
 function constructorOf(this: Promise<unknown>): unknown {
-  const interruption = listeners.getStore()?.();
+  const interruption = contexts.getStore()?.onAwait();
   if (interruption === undefined) return Promise;
   const then: Promise<unknown>["then"] = (...handlers) => {
     Reflect.deleteProperty(this, "then");
-    // Without another handler, an error of this promise would count as uncaught.
-    this.catch(() => undefined);
-    interruption(() => void this.then(...handlers));
+    within(undefined, () => {
+      // Without another handler, an error of this promise would count as uncaught.
+      this.catch(() => undefined);
+      interruption(() => void this.then(...handlers));
+    });
     return this as Promise<never>;
   };
   Reflect.defineProperty(this, "then", { value: then, configurable: true });

@@ -26,8 +26,8 @@ export class SimulationError extends Error {
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
-   * - `"determinism"`: two runs with the same seed differed.
-   * - `"effect"`: no call of `propose` or `read` was answered in any run, and no handler has returned.
+   * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
+   * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned.
    * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
    * - `"S13"`, `"S14"`, `"S17"` to `"S19"`: a state machine, a snapshot or the result of a client is wrong.
    * - `"L1"` to `"L4"`: the cluster makes no progress although all faults have ended.
@@ -64,7 +64,7 @@ export class SimulationError extends Error {
 /** Advice on what to look for, by property. */
 const HINTS: Readonly<Partial<Record<string, string>>> = {
   workload:
-    "`cause` is the error that was thrown; a workload does not have to catch errors of `propose` and `read`",
+    "`cause` is the error that was thrown; a workload has to catch all errors except those that faults cause in `db`, `propose` and `read`",
   invariant:
     "`cause` is the error that was thrown; the events below show the commands that led to this state",
   digest:
@@ -73,8 +73,8 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
   endless: "look for an endless loop in the workload, a handler or a command",
   determinism:
-    "a run must depend only on its seed; look for clocks, randomness, I/O, or variables that are shared between runs",
-  effect: "the workload must call `propose`, `read` or a machine, or add jobs for the handlers",
+    "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O",
+  effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
   L13: "look for a timer or I/O in the handler: simulated time has neither",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
   S13: "`apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out",

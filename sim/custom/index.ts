@@ -1,4 +1,4 @@
-/** `quorate/sim`: tests your machines and handlers, or your own state machine, in a simulated cluster with faults, and checks every step. */
+/** `quorate/sim`: tests your service, or your own state machine, in a simulated cluster with faults, and checks every step. */
 
 export type { Digest } from "./digest.ts";
 export type {

@@ -17,6 +17,7 @@ import type {
   Workload,
   WorkloadWorld,
 } from "../cluster/application.ts";
+import type { Scheduler } from "../engine/scheduler.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { MachineChecks } from "../kv/machine-checks.ts";
 import type { NaiveJob } from "../kv/naive-jobs.ts";
@@ -25,9 +26,16 @@ import type { ApplicationChecks } from "../safety/application-checks.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { Rng } from "../util/random.ts";
+import { watchAwaits } from "./awaits.ts";
+import type { Remark } from "./difference.ts";
+import { Fates } from "./fates.ts";
 import type { StoreEnd, JobsOptions, StoreSeen, TablesSeen } from "./jobs-options.ts";
 import { JobsWorkload } from "./jobs-workload.ts";
+import { Journal } from "./journal.ts";
+import { valueText } from "./operation.ts";
+import { seeded, seedGlobals } from "./seeded-globals.ts";
 import { problemAtEnd } from "./settles.ts";
+import type { Plan } from "./shorten.ts";
 
 /** Jobs that the workload has delayed by more than this number of milliseconds do not have to run. */
 const LONG_DELAY_MS = 30_000;
@@ -35,22 +43,57 @@ const LONG_DELAY_MS = 30_000;
 /** A command that takes this number of real milliseconds is considered an endless loop. */
 const ENDLESS_MS = 5000;
 
+/** Number of runs that need the replaced globals now, and the functions that restore these. */
+const globals = { users: 0, restores: [] as readonly (() => void)[] };
+
+/** Replaces the globals that a `JobsApplication` needs until `run` has ended. */
+export async function withReplacedGlobals<Value>(run: () => Promise<Value>): Promise<Value> {
+  if (globals.users++ === 0) globals.restores = [watchAwaits(), seedGlobals()];
+  try {
+    return await run();
+  } finally {
+    if (--globals.users === 0) for (const restore of globals.restores) restore();
+  }
+}
+
 /** The application of a single run. */
 export class JobsApplication implements Application {
   /** The error thrown by the user's function that found the violation. */
   cause: unknown;
+  readonly fates: Fates;
+  /** It exists once the run has begun. */
+  journal: Journal | undefined;
   readonly #options: JobsOptions;
   readonly #model: unknown;
   readonly #random: Rng;
+  /** The moment at which each entry was committed, from the first one on. */
+  readonly #commits: { step: number; timeUs: number }[] = [];
+  #scheduler: Scheduler | undefined;
   #ghost: Ghost | undefined;
   #machines: MachineChecks | undefined;
   /** Index of the last entry after which the invariant was checked. */
   #checked = 0;
 
-  constructor(options: JobsOptions, seed: number) {
-    this.#random = new Rng(seed, "commands of machines");
+  constructor(options: JobsOptions, { schedule, fates }: Plan) {
+    this.fates = new Fates(schedule, fates);
+    this.#random = new Rng(schedule.seed, "commands of machines");
     this.#options = options;
-    this.#model = options.model?.();
+    this.#model = seeded(new Rng(schedule.seed, "model"), () => options.model?.());
+  }
+
+  /** Returns the lines of the journal and the writes of keys, in their order. */
+  remarks(): readonly Remark[] {
+    const remarks = (this.journal?.lines ?? []).map(({ step, timeUs, task, text }) => {
+      return { step, timeUs, text: `${task.process}, ${task.name}: ${text}` };
+    });
+    const store = this.#machines?.model.store;
+    for (const key of store?.keys ?? []) {
+      for (let at = store?.at(key, Infinity); at !== undefined; at = store?.at(key, at.index - 1)) {
+        const text = `the key ${valueText(key)} gets the value ${valueText(fromStored(at.value))}`;
+        remarks.push({ step: 0, timeUs: 0, ...this.#commits[at.index - 1], text });
+      }
+    }
+    return remarks.toSorted((a, b) => a.step - b.step);
   }
 
   member({
@@ -68,7 +111,7 @@ export class JobsApplication implements Application {
         withTimeAndRandom(
           () => clock.wallTime(),
           () => this.#random.fraction(),
-          () => this.#runCommands(run),
+          () => seeded(this.#random, () => this.#runCommands(run)),
         ),
     });
     // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
@@ -92,14 +135,20 @@ export class JobsApplication implements Application {
 
   workload(world: WorkloadWorld<ClientOperation>): Workload<ClientOperation> {
     const { jobs = {} } = this.#options;
+    this.#scheduler = world.scheduler;
+    this.journal = new Journal(world);
     return new JobsWorkload({
       world,
+      journal: this.journal,
+      fates: this.fates,
+      mostAttempts: () =>
+        this.#unfinished().reduce((most, { attempt }) => Math.max(most, attempt), 0),
       options: this.#options,
       model: this.#model,
       hasJobs: () => this.#unfinished().some(({ queue }) => queue in jobs),
-      onThrow: (error, client) => {
+      onThrow: (error) => {
         this.cause ??= error;
-        const text = `workload threw an error in a call of c${client + 1}: ${messageOf(error)}`;
+        const text = `workload threw an error: ${messageOf(error)}`;
         this.#ghost?.report("workload", text, undefined);
       },
       onEndless: (text) => this.#ghost?.report("endless", text, undefined),
@@ -115,6 +164,9 @@ export class JobsApplication implements Application {
       duplicates: 0,
       onCommit: () => {
         machines.follow();
+        const { steps: step = 0, nowUs: timeUs = 0 } = this.#scheduler ?? {};
+        while (this.#commits.length < machines.model.lastIndex)
+          this.#commits.push({ step, timeUs });
         this.#checkInvariant(ghost, machines);
       },
       onApplied: (view, { commands, results }) => machines.onApplied(view, commands, results),

@@ -1,4 +1,4 @@
-/** The options of `simulate` for the machines and the handlers of a service. */
+/** The options of `simulate` for a service that uses the store. */
 
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type { KvClient } from "../../src/store/client/client.ts";
@@ -9,29 +9,33 @@ import type { Machine, TableDefinition } from "../../src/store/protocol/machines
 import type { KvValue } from "../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "./options.ts";
 
-/** Options of `simulate` for the machines and the handlers of a service. It needs `workload`, and `machines` or `jobs`. */
+/**
+ * Options of `simulate` for a service that uses the store. Only `workload` is required.
+ *
+ * In commands, handlers and the workload, `Date`, `Math.random` and the random functions of `crypto` depend only on the seed.
+ */
 export interface SimulateStoreOptions<Model = undefined> extends Omit<
   SimulateOptions<StateMachine, Model>,
   "machine" | "workload" | "invariant" | "atEnd" | "digest"
 > {
-  /** The machines that the members run. While a command runs, `Date` and `Math.random` depend only on the seed. */
+  /** The machines that the members run. */
   readonly machines?: readonly Machine[] | undefined;
   /**
-   * The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. Runs
-   * with an odd seed leave out the faults of the `profile`, because those often stop the calls that would show the harm.
+   * The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. Three
+   * of four runs leave out the faults of the `profile`, because those often stop the calls that would show the harm.
    */
   readonly deploy?: readonly Machine[] | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `saga`. Use the same code as in production, but replace
    * external services by fakes, for example in `model`: promises must settle without timers and I/O, because simulated time has neither.
    *
-   * Up to three times per run, the process of a handler dies or is paused: at an `await` of a promise, or when the handler has returned. Then its
+   * The process of a handler can die or be paused at any `await` of a promise, and when the handler has returned. Then its
    * jobs run again in another process. With the profile `"calm"`, this does not happen.
    */
   readonly jobs?: Readonly<Record<string, SimulatedHandler<Model>>> | undefined;
   /**
-   * One call of a client, which usually calls commands or adds jobs. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
-   * overlap. Its process, too, can die at any `await`.
+   * One call of a client, which uses keys, locks, commands or queues. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
+   * overlap. Its process, too, can die or be paused at any `await`. A pause can be so long that the process loses its locks.
    *
    * A call must end. An error that it throws is a violation, unless `db` rejected with it because of a fault. So catch the errors
    * that your commands throw on purpose.
@@ -89,8 +93,3 @@ export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
 
 /** The options for any type of model. */
 export type JobsOptions = SimulateStoreOptions<unknown>;
-
-/** Returns whether these are the options for machines or handlers. */
-export function usesStore(options: object): options is JobsOptions {
-  return "jobs" in options || "machines" in options;
-}

@@ -4,71 +4,86 @@
  */
 
 import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
-import { messageOf } from "../../src/raft/errors.ts";
-import { isObject } from "../../src/raft/util/check-options.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.ts";
 import { KIND } from "../engine/scheduler.ts";
-import { newOperation } from "../engine/trace.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { connect } from "../kv/client-process.ts";
 import type { ClientProcess } from "../kv/client-process.ts";
-import { FINISH_MS, LEASE_TTL_MS, withoutFrames } from "../kv/process.ts";
+import { FINISH_MS, withoutFrames } from "../kv/process.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../schedule/leases.ts";
 import type { ClientPlan } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
-import { interruptible } from "./awaits.ts";
-import type { Interruption } from "./awaits.ts";
+import { placeInCode, within } from "./awaits.ts";
+import type { Interruption, Running } from "./awaits.ts";
 import { isCausedByFaults } from "./client.ts";
-import { RETURNED } from "./jobs-events.ts";
+import type { Fate, Fates, TaskId } from "./fates.ts";
 import type { JobsOptions, SimulatedHandler, SimulatedProcess } from "./jobs-options.ts";
-import { valueText } from "./operation.ts";
+import type { Journal, Task } from "./journal.ts";
 import { PlannedCalls, sleep } from "./planned-calls.ts";
+import { endWithError, RecordedCalls, shortText } from "./recorded-calls.ts";
+import { seeded } from "./seeded-globals.ts";
 
 export interface JobsWorkloadParts {
   readonly world: WorkloadWorld<ClientOperation>;
   readonly options: JobsOptions;
   readonly model: unknown;
+  readonly journal: Journal;
+  readonly fates: Fates;
+  /** Returns the highest number of attempts that an unfinished job has had. */
+  readonly mostAttempts: () => number;
   /** Returns whether there are jobs that a handler must still run. */
   readonly hasJobs: () => boolean;
   /** The workload threw an error. */
-  readonly onThrow: (error: unknown, client: number) => void;
+  readonly onThrow: (error: unknown) => void;
   /** A call exceeded `MAX_AWAITS`. */
   readonly onEndless: (text: string) => void;
 }
 
-/** A process, and the functions to call if it dies. */
 interface MortalProcess extends ClientProcess {
+  /** Such as `worker 4`. */
+  readonly name: string;
+  /** Whether it has started after the faults. The calls of the workload in such a process must succeed. */
+  readonly isSpared: boolean;
+  /** The functions to call if it dies. */
   readonly onDeath: (() => void)[];
+  /** During a pause: its end, and the functions that continue then. */
+  pause: { readonly untilUs: number; readonly held: (() => void)[] } | undefined;
 }
 
-/** A client of the workload. If its process has died, the next call starts another one. */
+/** A client of the workload. A call starts another process if the last one has died or is paused, and when the faults have ended. */
 interface Caller {
   readonly number: number;
   readonly plan: ClientPlan;
   process: MortalProcess;
 }
 
-/** The interruption of a process at an `await`, if there is one. */
-type Fate = "nothing" | "death" | "pause";
+/** A task that is about to begin. */
+interface Start {
+  readonly process: MortalProcess;
+  readonly id: TaskId;
+  readonly task: Task;
+  /** The label of its random numbers. */
+  readonly label: string;
+}
 
 const WORKER: ClientPlan = { attemptTimeoutMs: 300, retryBaseMs: 20 };
 const WORKERS = 2;
 const CONCURRENCY = 4;
 
-/**
- * Maximum number of deaths and pauses of workers in a run. Each can cost a job an attempt. So with the default settings, no job becomes a dead
- * letter only because of them.
- */
-const MAX_INTERRUPTIONS = 3;
+/** Workers are spared while a job has had this many attempts. So by default, no job becomes a dead letter only because of deaths and pauses. */
+const RISKY_ATTEMPTS = 3;
 
-/** Maximum number of awaits per call, including those of the library. A call that exceeds it is considered an endless loop. */
+/** From this time after the faults on, only a few more processes die or are paused, so that all calls and jobs can end in time. */
+const LATE_AFTER_US = 2_000_000;
+const MAX_LATE_FATES = 3;
+
+/** Maximum number of awaits per call. A call that exceeds it is considered an endless loop. */
 const MAX_AWAITS = 20_000;
 
 const NEVER: Interruption = () => undefined;
 
 export class JobsWorkload implements Workload<ClientOperation> {
-  /** The calls of handlers, commands and queries. */
-  readonly history: ClientOperation[] = [];
+  readonly history: readonly ClientOperation[];
   readonly finishMs: number = FINISH_MS;
   readonly isNeverSilent: boolean = true;
   readonly #parts: JobsWorkloadParts;
@@ -77,10 +92,15 @@ export class JobsWorkload implements Workload<ClientOperation> {
   readonly #ending = new AbortController();
   /** Aborts when all jobs have ended. */
   readonly #stopping = new AbortController();
-  /** Number of times that workers can still die or be paused in this run. */
-  #interruptions: number;
-  /** Number of calls of the handler for each queue and id. */
-  readonly #runs = new Map<string, number>();
+  readonly #recorded: RecordedCalls;
+  /** The last call of the handler for each queue and id. */
+  readonly #jobs = new Map<string, Map<string, TaskId>>();
+  #lateFromUs = Infinity;
+  #lateFates = 0;
+  /** Until then, a request of a dead process can still arrive and add a job. */
+  #quietFromUs = 0;
+  /** Number of calls of the workload so far. */
+  #requests = 0;
   /** Number of processes so far. */
   #processes = 0;
   /** Number of calls of the workload that have not ended. */
@@ -90,12 +110,13 @@ export class JobsWorkload implements Workload<ClientOperation> {
     const { world, onThrow } = parts;
     const { schedule, scheduler } = world;
     this.#parts = parts;
-    this.#interruptions = schedule.profile === "calm" ? 0 : MAX_INTERRUPTIONS;
+    this.history = parts.journal.history;
+    this.#recorded = new RecordedCalls(parts.journal);
     this.#calls = new PlannedCalls<Caller>({
       schedule,
       scheduler,
       connect: (plan) => {
-        const process = this.#connect(plan);
+        const process = this.#connect("client", plan);
         return { number: process.number, plan, process };
       },
       run: (caller, id) => this.#call(caller, id),
@@ -116,7 +137,9 @@ export class JobsWorkload implements Workload<ClientOperation> {
 
   callByAll(deadlineMs: number): readonly FinalCall[] {
     this.#ending.abort();
-    return this.#calls.callByAll(deadlineMs);
+    this.#lateFromUs = this.#parts.world.scheduler.nowUs + LATE_AFTER_US;
+    // A call may have to wait for the locks of several dead processes.
+    return this.#calls.callByAll(Math.max(deadlineMs, FINISH_MS / 2));
   }
 
   /** Jobs that are left at the deadline violate L13. */
@@ -127,75 +150,34 @@ export class JobsWorkload implements Workload<ClientOperation> {
     this.#startWorkers();
     const endUs = scheduler.nowUs + 900 * deadlineMs;
     const look = (): void => {
-      if ((this.#open > 0 || hasJobs()) && scheduler.nowUs < endUs)
+      const isBusy = this.#open > 0 || scheduler.nowUs < this.#quietFromUs || hasJobs();
+      if (isBusy && scheduler.nowUs < endUs)
         return void scheduler.after(50_000, KIND.operation, undefined, look);
       this.#stopping.abort();
       final.outcome = "ok";
     };
-    look();
+    // The last calls of the workload have not begun yet.
+    scheduler.after(50_000, KIND.operation, undefined, look);
     return [final];
   }
 
-  #connect(plan: ClientPlan, driftPpm?: number): MortalProcess {
-    const process = {
-      ...connect(this.#parts.world, this.#processes++, plan, driftPpm),
+  #connect(role: string, plan: ClientPlan, driftPpm?: number): MortalProcess {
+    const number = this.#processes++;
+    const process: MortalProcess = {
+      ...connect(this.#parts.world, number, plan, driftPpm),
+      name: `${role} ${number + 1}`,
+      isSpared: this.#ending.signal.aborted,
       onDeath: [],
+      pause: undefined,
     };
-    const use = process.store.use.bind(process.store);
-    process.store.use = (machine, options) =>
-      this.#recorded(process, machine.name, use(machine, options));
+    // The end of the faults resets `gateUs`, but must not end a pause at an await.
+    let gateUs = 0;
+    Reflect.defineProperty(process.actor, "gateUs", {
+      get: () => Math.max(gateUs, process.pause?.untilUs ?? 0),
+      set: (value: number) => (gateUs = value),
+    });
+    this.#recorded.watch(process.store, "db");
     return process;
-  }
-
-  /** Returns the client of a machine whose calls appear in the history. */
-  #recorded<Client extends object>(
-    process: MortalProcess,
-    machine: string,
-    client: Client,
-  ): Client {
-    const methods = Object.entries(
-      client as Record<string, (...all: unknown[]) => Promise<unknown>>,
-    );
-    const recorded = methods.map(([name, method]) => [
-      name,
-      async (...all: unknown[]): Promise<unknown> => {
-        const end = this.#record(
-          process,
-          `${machine}.${name}(${all.map((each) => valueText(each)).join(", ")})`,
-        );
-        try {
-          const value = await method(...all);
-          end("ok", `returns ${valueText(value)}`);
-          return value;
-        } catch (error) {
-          const isRejected = isObject(error) && error["outcome"] === "rejected";
-          end(isRejected ? "rejected" : "unknown", messageOf(error));
-          throw error;
-        }
-      },
-    ]);
-    return Object.fromEntries(recorded) as Client;
-  }
-
-  /** Adds a call to the history. Returns the function that ends it. */
-  #record(
-    process: MortalProcess,
-    call: string,
-  ): (outcome: "ok" | "rejected" | "unknown", text: string) => void {
-    const { scheduler, onInvoke, onReturn } = this.#parts.world;
-    const operation = newOperation(scheduler, this.history.length, process.number, call);
-    this.history.push(operation);
-    onInvoke(operation);
-    const end = (outcome: "ok" | "rejected" | "unknown", text: string): void => {
-      if (operation.outcome !== undefined) return;
-      operation.endStep = scheduler.steps;
-      operation.outcome = outcome;
-      if (outcome === "ok") operation.answer = text;
-      else operation.error = text;
-      onReturn(operation);
-    };
-    process.onDeath.push(() => end("unknown", "its process dies"));
-    return end;
   }
 
   #startWorkers(): void {
@@ -206,7 +188,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
   #startWorker(): void {
     const { scheduler } = this.#parts.world;
     const hasFaults = !this.#ending.signal.aborted;
-    const process = this.#connect(WORKER, hasFaults ? -MAX_LEASE_DRIFT_PPM : 0);
+    const process = this.#connect("worker", WORKER, hasFaults ? -MAX_LEASE_DRIFT_PPM : 0);
     const replace = (): void => this.#startWorker();
     process.onDeath.push(() => void scheduler.after(100_000, KIND.process, undefined, replace));
     this.#work(process, (hasFaults ? this.#ending : this.#stopping).signal);
@@ -236,48 +218,46 @@ export class JobsWorkload implements Workload<ClientOperation> {
     handler: SimulatedHandler<unknown>,
     [job, tx]: Parameters<JobHandler>,
   ): Promise<unknown> {
-    const call = `${queue} with ${valueText(job.data)} (attempt ${job.attempt})`;
-    const end = this.#record(process, call);
+    const known = this.#jobs.get(queue) ?? new Map<string, TaskId>();
     // `job.attempt` can repeat, for example after `retryAfter`. The random numbers must not.
-    const name = `${queue}/${job.id}`;
-    const run = (this.#runs.get(name) ?? 0) + 1;
-    this.#runs.set(name, run);
-    const random = this.#rng(`attempt ${run} of ${name}`);
-    const fate = this.#fateOfWorker(random);
-    const interrupter = this.#interrupter(process, random, () => fate, call);
-    let answer = RETURNED;
-    const onAwait = (hasReturned: boolean): Interruption | undefined => {
-      const interruption = interrupter(hasReturned);
-      if (interruption !== undefined) answer = "returns after a pause of its process";
-      return interruption;
-    };
+    const { nth = known.size + 1, run = 0 } = known.get(job.id) ?? {};
+    const id = { queue, nth, run: run + 1 };
+    this.#jobs.set(queue, known.set(job.id, id));
+    const data = shortText(job.data);
+    const task = taskOf(process, `${queue} job ${nth}`, { id: job.id, data });
+    const attempt = `attempt ${job.attempt} with ${data}`;
+    const { journal } = this.#parts;
+    const { count, end } = journal.begin(
+      task,
+      "task",
+      `${task.name}, ${attempt}`,
+      `starts ${attempt}`,
+    );
+    count();
     try {
-      const context = this.#contextOf(process, random);
-      const value = await interruptible(
-        async () => handler(job, tx, context),
-        () => onAwait(false),
+      const value = await this.#perform(
+        { process, id, task, label: `attempt ${id.run} of ${queue}/${job.id}` },
+        (context) => handler(job, this.#recorded.watch(tx, "tx"), context),
       );
-      // The process can also die before the end of the job is replicated.
-      const last = onAwait(true);
-      if (last !== undefined) await new Promise<void>((resolve) => last(resolve));
-      end("ok", answer);
+      end("ok", "the handler returns");
       return value;
     } catch (error) {
-      end("unknown", `it throws ${messageOf(error)}`);
+      endWithError(end, "the handler throws", error);
       throw error;
     }
   }
 
   /** Calls the workload once. Never settles if the process dies. */
-  async #call(caller: Caller, id: number): Promise<void> {
-    if (!caller.process.actor.isAlive) caller.process = this.#connect(caller.plan);
+  async #call(caller: Caller, call: number): Promise<void> {
+    const { actor, pause, isSpared } = caller.process;
+    if (!actor.isAlive || pause !== undefined || isSpared !== this.#ending.signal.aborted)
+      caller.process = this.#connect("client", caller.plan);
     const { process } = caller;
-    const { workload } = this.#parts.options;
-    const random = this.#rng(`call ${id}`);
-    const isMortal = random.chance(50_000);
-    // After the faults, all calls must succeed.
-    const fate = (): Fate => (isMortal && !this.#ending.signal.aborted ? "death" : "nothing");
-    const onAwait = this.#interrupter(process, random, fate, `a call of c${process.number + 1}`);
+    const { journal, options } = this.#parts;
+    this.#requests += 1;
+    const id = { queue: undefined, nth: this.#requests, run: 1 };
+    const task = taskOf(process, `request ${id.nth}`);
+    const { end } = journal.begin(task, "task", task.name);
     let isOpen = true;
     const close = (): void => {
       if (isOpen) this.#open -= 1;
@@ -286,75 +266,106 @@ export class JobsWorkload implements Workload<ClientOperation> {
     this.#open += 1;
     process.onDeath.push(close);
     try {
-      const context = this.#contextOf(process, random);
-      await interruptible(
-        async () => workload(context),
-        () => onAwait(false),
-      );
+      await this.#perform({ process, id, task, label: `call ${call}` }, options.workload);
+      end("ok");
+    } catch (error) {
+      endWithError(end, "the workload throws", error);
+      throw error;
     } finally {
       close();
     }
   }
 
-  #fateOfWorker(random: Rng): Fate {
-    if (this.#interruptions === 0) return "nothing";
-    const fate = random.pick<Fate>(["nothing", "nothing", "nothing", "death", "death", "pause"]);
-    if (fate !== "nothing") this.#interruptions -= 1;
-    return fate;
-  }
-
-  #contextOf(process: ClientProcess, random: Rng): SimulatedProcess<unknown> {
-    const { model } = this.#parts;
-    return { db: process.store, model, random, sleep: (ms) => sleep(process.clock, ms) };
-  }
-
-  /**
-   * Returns a function that must be called at each await of a call, and when it has returned. It decides when the process dies or is
-   * paused: at one of the first awaits, or at the latest when the call has returned.
-   */
-  #interrupter(
-    process: MortalProcess,
-    random: Rng,
-    fateNow: () => Fate,
-    call: string,
-  ): (hasReturned: boolean) => Interruption | undefined {
-    const fatal = random.pick([1, 1, 2, 2, 3, 4, 10, 40]);
-    let awaits = 0;
+  /** Calls the user's function, and lets its process die or pause if that is its fate. */
+  async #perform(
+    { process, id, task, label }: Start,
+    call: (context: SimulatedProcess<unknown>) => unknown,
+  ): Promise<unknown> {
+    const { world, model, fates, journal, onEndless } = this.#parts;
+    const { seed } = world.schedule;
+    const fateAt = fates.of(id, () => journal.holdsLock(task));
+    let [points, awaits] = [0, 0];
     let isOver = false;
-    return (hasReturned) => {
+    const reach = (place: () => string, isLast = false): Interruption | undefined => {
       if (!process.actor.isAlive) return NEVER;
-      if (isOver) return undefined;
-      awaits += 1;
-      if (awaits > MAX_AWAITS) {
-        this.#parts.onEndless(`${call} has awaited ${MAX_AWAITS} promises and continues`);
+      if (!isOver) points += 1;
+      if (points > MAX_AWAITS) {
+        onEndless(`${task.name} has awaited ${MAX_AWAITS} promises and continues`);
         return NEVER;
       }
-      isOver = hasReturned;
-      const isDue = awaits === fatal || (hasReturned && awaits < fatal);
-      const fate = isDue ? fateNow() : "nothing";
-      if (fate === "nothing") return undefined;
-      if (fate === "death") return kill(process);
-      return this.#pause(process, random.pick([100, 1.5 * LEASE_TTL_MS]));
+      const fate = isOver ? undefined : fateAt(points, isLast);
+      if (fate !== undefined && this.#mayHit(process, id)) this.#hit(process, task, fate, place());
+      return holdOf(process);
     };
+    const atAwait = (): string => {
+      const place = placeInCode();
+      return `at await ${awaits}${place === undefined ? "" : ` (${place})`}`;
+    };
+    const running: Running = {
+      task,
+      onAwait: (after) => {
+        if (after === undefined) awaits += 1;
+        return reach(after === undefined ? atAwait : () => `right after ${after}`);
+      },
+    };
+    const context: SimulatedProcess<unknown> = {
+      db: process.store,
+      model,
+      random: new Rng(seed, label),
+      sleep: (ms) => within(undefined, () => sleep(process.clock, ms)),
+    };
+    try {
+      const globals = new Rng(seed, `globals of ${label}`);
+      const value = await seeded(globals, () => within(running, () => call(context)));
+      const place = "after the handler's last line, before the job is recorded as done";
+      const last = id.queue === undefined ? undefined : reach(() => place, true);
+      if (last !== undefined) await new Promise<void>((resolve) => last(resolve));
+      return value;
+    } finally {
+      isOver = true;
+      fates.onEnd(id, points);
+    }
   }
 
-  /** Blocks the whole process. It continues at this await before it does anything else. */
-  #pause({ actor }: ClientProcess, durationMs: number): Interruption {
-    const { scheduler } = this.#parts.world;
-    const durationUs = 1000 * durationMs;
-    actor.gateUs = scheduler.nowUs + durationUs;
-    return (resume) => {
-      scheduler.after(durationUs - 1, KIND.process, undefined, resume);
-    };
+  #mayHit(process: MortalProcess, { queue }: TaskId): boolean {
+    const { world, mostAttempts } = this.#parts;
+    if (process.pause !== undefined) return false;
+    if (queue === undefined ? process.isSpared : mostAttempts() >= RISKY_ATTEMPTS) return false;
+    return world.scheduler.nowUs < this.#lateFromUs || this.#lateFates++ < MAX_LATE_FATES;
   }
 
-  #rng(label: string): Rng {
-    return new Rng(this.#parts.world.schedule.seed, label);
+  #hit(process: MortalProcess, task: Task, fate: Fate, place: string): void {
+    const { world, journal, fates } = this.#parts;
+    const { scheduler } = world;
+    const { pauseMs } = fate;
+    fates.happened.push(fate);
+    if (pauseMs === undefined) {
+      journal.onDeath(task, `the process dies ${place}`);
+      process.actor.isAlive = false;
+      this.#quietFromUs = scheduler.nowUs + 1_000_000;
+      for (const act of process.onDeath) act();
+      return;
+    }
+    const text = `the process is paused for ${pauseMs} ms ${place}`;
+    const { end } = journal.begin(task, "pause", text, text);
+    const held: (() => void)[] = [];
+    process.pause = { untilUs: scheduler.nowUs + 1000 * pauseMs, held };
+    // The process continues at this await before it does anything else.
+    scheduler.after(1000 * pauseMs - 1, KIND.process, undefined, () => {
+      process.pause = undefined;
+      end("ok", "the process continues");
+      for (const resume of held) resume();
+    });
   }
 }
 
-function kill(process: MortalProcess): Interruption {
-  process.actor.isAlive = false;
-  for (const act of process.onDeath) act();
-  return NEVER;
+function taskOf(process: MortalProcess, name: string, job?: Task["job"]): Task {
+  return { name, job, process: process.name, processNumber: process.number };
+}
+
+/** Returns `undefined` if the process can run. */
+function holdOf(process: MortalProcess): Interruption | undefined {
+  if (!process.actor.isAlive) return NEVER;
+  if (process.pause === undefined) return undefined;
+  return (resume) => (process.pause === undefined ? resume() : process.pause.held.push(resume));
 }

@@ -77,13 +77,13 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    * `runs`: only that seed is run.
    */
   readonly seed?: number | undefined;
-  /** Number of members: 1 to 7. By default each seed chooses it. */
+  /** Number of members: 1 to 7. By default each seed chooses it, but there are 3 with `deploy`. */
   readonly members?: number | undefined;
   /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
   readonly profile?: FaultProfile | undefined;
   /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
   readonly durationMs?: number | undefined;
-  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 with `machines` or `jobs`. */
+  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 without `machine`. */
   readonly callsPerSecond?: number | undefined;
   /**
    * Maximum number of additional runs after a violation, to find a shorter run with the same violation: 0 to 100,000.
@@ -167,7 +167,7 @@ export interface SimulationSummary {
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   /** Number of committed log entries. */
   readonly committed: number;
-  /** Number of calls of `propose` and `read` that succeeded, or of commands, queries and handlers that have returned. */
+  /** Number of calls of `propose` and `read` that succeeded, or of calls of `db` and of handlers that have returned. */
   readonly answered: number;
   /** Number of calls with an unknown outcome, or of handlers that have failed or were interrupted. */
   readonly unknown: number;
@@ -223,15 +223,12 @@ const rulesForStore: Rules = {
 
 /** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. */
 export function settingsOf(options: CustomOptions, seedVariable: string | undefined): Settings {
-  const isForStore = isObject(options) && ("jobs" in options || "machines" in options);
+  const isForStore = isObject(options) && usesStore(options);
   const isReplay = seedVariable !== undefined;
   const onlySeed = /^\d+$/.test(seedVariable ?? "") ? Number(seedVariable) : seedVariable;
   throwIfInvalid([
     ...(isForStore
-      ? validateOptions("", options, rulesForStore, [
-          "machines" in options ? "machines" : "jobs",
-          "workload",
-        ])
+      ? validateOptions("", options, rulesForStore, ["workload"])
       : validateOptions("", options, rules, ["machine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
@@ -248,6 +245,11 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     shrinkRuns,
     deploys: Reflect.get(options, "deploy") !== undefined,
   };
+}
+
+/** Returns whether these are the options for a service, and not for a state machine. */
+export function usesStore(options: object): boolean {
+  return "jobs" in options || "machines" in options || !("machine" in options);
 }
 
 function checkMachine(machine: StateMachine): void {

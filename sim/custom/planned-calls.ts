@@ -4,6 +4,7 @@ import { isRaftError } from "../../src/raft/errors.ts";
 import type { RaftError } from "../../src/raft/errors.ts";
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import type { FinalCall } from "../cluster/application.ts";
+import { KIND } from "../engine/scheduler.ts";
 import type { Scheduler } from "../engine/scheduler.ts";
 import { onTime } from "../engine/timetable.ts";
 import type { ClientPlan, Schedule } from "../schedule/schedule.ts";
@@ -55,11 +56,14 @@ export class PlannedCalls<Client extends { readonly number: number }> {
   }
 
   callByAll(deadlineMs: number): readonly FinalCall[] {
-    const { clients } = this.#parts.schedule;
+    const { schedule, scheduler } = this.#parts;
+    const { clients } = schedule;
     const free = this.#clients.filter((_, at) => clients[at]?.stuckTo === undefined);
     return free.map((client) => {
       const final = { client: client.number, outcome: undefined, error: undefined, doubt: UNENDED };
-      void this.#callUntilDone(client, final, deadlineMs);
+      // Outside of an event, the workload would see the real `Date.now`.
+      const call = (): void => void this.#callUntilDone(client, final, deadlineMs);
+      scheduler.after(0, KIND.operation, undefined, call);
       return final;
     });
   }

@@ -11,21 +11,25 @@ import { Rng } from "../util/random.ts";
 import { writeOutput } from "../util/writable.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";
-import { withEarlySnapshots } from "../schedule/schedule-edits.ts";
-import { isOfSameKind, shrink } from "../report/shrink.ts";
 import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
 import { reportHtml } from "../report/report.ts";
 import { storyOf } from "../report/story.ts";
-import type { TraceEvent, Violation } from "../engine/trace.ts";
+import type { TraceEvent } from "../engine/trace.ts";
 import { CustomApplication } from "./application.ts";
-import { withInterruptions } from "./awaits.ts";
+import { firstDifference, remarksOf } from "./difference.ts";
+import type { Remark } from "./difference.ts";
 import { SimulationError } from "./failure.ts";
-import { JobsApplication } from "./jobs-application.ts";
-import { eventsOfJobs } from "./jobs-events.ts";
-import { usesStore } from "./jobs-options.ts";
+import { JobsApplication, withReplacedGlobals } from "./jobs-application.ts";
 import type { JobsOptions, SimulateStoreOptions } from "./jobs-options.ts";
-import { settingsOf } from "./options.ts";
+import type { Journal } from "./journal.ts";
+import { settingsOf, usesStore } from "./options.ts";
 import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from "./options.ts";
+import { serviceStory } from "./service-story.ts";
+import { shortest } from "./shorten.ts";
+import type { Found, Plan } from "./shorten.ts";
+
+/** Violations that the code of a service can cause. The others need the story of the members. */
+const OF_SERVICES = new Set(["workload", "invariant", "atEnd", "L2", "L13", "S27"]);
 
 /**
  * Tests your own state machine in a simulated cluster. It runs the real nodes of this library with your workload in
@@ -62,7 +66,7 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
 ): Promise<SimulationSummary>;
 /**
- * Tests your machines and the handlers of your queues. It runs the key-value store, and processes that call your workload and your handlers.
+ * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
  * These processes die or are paused at any `await`. Then a job runs again in another process. In the end, each job must be done or a dead letter.
  *
  * ```ts
@@ -96,9 +100,11 @@ export async function simulate(options: object): Promise<SimulationSummary> {
   const sums = new Sums(settings);
   for (let nth = 0; nth < settings.runs; nth += 1) {
     const schedule = scheduleOf(settings, settings.firstSeed + nth);
-    const outcome = await runFound(own, schedule, settings);
-    if (nth === 0) await checkDeterminism(own, outcome);
-    sums.add(outcome);
+    const run = await runOnce(own, { schedule });
+    const found = foundIn(run);
+    if (found !== undefined) throw await explained(own, run, found, settings);
+    if (nth === 0) await checkDeterminism(own, run);
+    sums.add(run.outcome);
   }
   const summary = sums.summary();
   checkEffect(summary);
@@ -108,7 +114,8 @@ export async function simulate(options: object): Promise<SimulationSummary> {
 function scheduleOf(settings: Settings, seed: number): Schedule {
   const { nodes, profile, durationMs, callsPerSecond: operationsPerSecond } = settings;
   const schedule = generate(seed, {
-    nodes,
+    // A single member never runs two versions, and many members leave too little time for each step.
+    nodes: nodes ?? (settings.deploys ? 3 : undefined),
     profile,
     durationMs,
     operationsPerSecond,
@@ -122,124 +129,100 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   const own = { ...schedule, snapshot, faults };
   if (!settings.deploys) return own;
   // A deployment does its harm without any fault, and faults often stop the calls that would show it.
-  return withCallsBetweenSteps(withDeployment(seed % 2 === 0 ? own : { ...own, faults: [] }));
-}
-
-/** Runs a schedule. Rejects with a `SimulationError` if it finds a violation. */
-async function runFound(
-  options: CustomOptions,
-  schedule: Schedule,
-  { shrinkRuns }: Settings,
-): Promise<Outcome> {
-  const { outcome, cause } = await runOnce(options, schedule);
-  const { violation } = outcome;
-  if (violation === undefined) return outcome;
-  const { seed } = schedule;
-  // The events of an endless loop would not help.
-  const isTold = violation.property !== "endless";
-  const shrunk = isTold ? await shortest(options, schedule, violation, shrinkRuns) : schedule;
-  const events: TraceEvent[] = [];
-  const again = await runOnce(options, shrunk, { onEvent: (event) => events.push(event) });
-  const shown = { ...again.outcome, violation: again.outcome.violation ?? violation };
-  const told = usesStore(options) ? eventsOfJobs(events) : events;
-  const story = isTold ? storyOf(shrunk, shown.violation, told) : "";
-  const report =
-    writeReport(options, shown, events, seed) ??
-    options.report ??
-    'add report: "run.html" to see the run in a browser';
-  throw new SimulationError({ seed, violation, story, cause, report });
-}
-
-/** Writes the page of a run that was found with `seed`, if the option `report` is set. Returns the reason if that fails. */
-function writeReport(
-  { report }: CustomOptions,
-  outcome: Outcome,
-  events: readonly TraceEvent[],
-  seed: number,
-): string | undefined {
-  const run = { name: `seed ${seed}`, command: `simulate({ ..., seed: ${seed} })` };
-  return report && writeOutput(report, reportHtml(outcome, events, run));
+  return withCallsBetweenSteps(withDeployment(seed % 4 === 0 ? own : { ...own, faults: [] }));
 }
 
 interface Run {
   readonly outcome: Outcome;
   readonly cause: unknown;
+  /** Empty unless the run was traced. */
+  readonly events: readonly TraceEvent[];
+  readonly remarks: () => readonly Remark[];
+  /** Only a run with the store has these. */
+  readonly fates?: Plan["fates"];
+  readonly journal?: Journal | undefined;
 }
 
-async function runOnce(
-  options: CustomOptions,
-  schedule: Schedule,
-  hooks: SimulationHooks = {},
-): Promise<Run> {
-  if (usesStore(options)) return runJobs(options, schedule, hooks);
+async function runOnce(options: CustomOptions, plan: Plan, isTraced = false): Promise<Run> {
+  const events: TraceEvent[] = [];
+  const hooks: SimulationHooks = isTraced ? { onEvent: (event) => events.push(event) } : {};
+  if (usesStore(options)) {
+    return withReplacedGlobals(async () => {
+      const service = new JobsApplication(options as object as JobsOptions, plan);
+      const outcome = await runApplication(service, plan.schedule, hooks);
+      const { cause, journal, fates } = service;
+      const remarks = (): readonly Remark[] => service.remarks();
+      return { outcome, cause, events, remarks, journal, fates: fates.happened };
+    });
+  }
   const application = new CustomApplication(options);
-  const outcome = await runApplication(application, schedule, hooks);
-  return { outcome, cause: application.cause };
+  const outcome = await runApplication(application, plan.schedule, hooks);
+  return { outcome, cause: application.cause, events, remarks: () => remarksOf(outcome.history) };
 }
 
-async function runJobs(
-  options: JobsOptions,
-  schedule: Schedule,
-  hooks: SimulationHooks,
-): Promise<Run> {
-  const application = new JobsApplication(options, schedule.seed);
-  const run = (): Promise<Outcome> => runApplication(application, schedule, hooks);
-  return { outcome: await withInterruptions(run), cause: application.cause };
+function foundIn({ outcome: { schedule, violation }, fates }: Run): Found | undefined {
+  return violation && { schedule, violation, fates };
 }
 
-/**
- * Searches for a shorter run with the same violation. The search is limited by the number of runs, not by time, so that the
- * result is the same on every computer.
- */
-async function shortest(
+/** Searches for a shorter run with the same violation, and returns the error that describes it. */
+async function explained(
   options: CustomOptions,
-  schedule: Schedule,
-  violation: Violation,
-  maxRuns: number,
-): Promise<Schedule> {
-  const violationOf = async (candidate: Schedule): Promise<Violation | undefined> =>
-    (await runOnce(options, candidate)).outcome.violation;
-  const found = { schedule, violation };
-  const start = maxRuns === 0 ? found : await withMoreSnapshots(found, violationOf);
-  const shrunk = await shrink(start.schedule, start.violation, {
-    maxRuns: Math.max(0, maxRuns - 1),
-    withinMs: Infinity,
-    now: () => 0,
-    violationOf,
-  });
-  return shrunk.schedule;
-}
-
-interface Found {
-  readonly schedule: Schedule;
-  readonly violation: Violation;
-}
-
-/**
- * Repeats the run with more frequent snapshots, and returns that run if it has the same violation. Shrinking can then
- * remove the calls that were only needed to reach the next snapshot. Otherwise it could not remove them one by one.
- */
-async function withMoreSnapshots(
+  first: Run,
   found: Found,
-  violationOf: (schedule: Schedule) => Promise<Violation | undefined>,
-): Promise<Found> {
-  const schedule = withEarlySnapshots(found.schedule);
-  const violation = await violationOf(schedule);
-  const isAlike = violation !== undefined && isOfSameKind(violation, found.violation);
-  return isAlike ? { schedule, violation } : found;
+  { shrinkRuns }: Settings,
+): Promise<SimulationError> {
+  const { violation } = found;
+  const { seed } = found.schedule;
+  // The events of an endless loop would not help.
+  const isTold = violation.property !== "endless";
+  const attempt = async (plan: Plan): Promise<Found | undefined> =>
+    foundIn(await runOnce(options, plan));
+  const short = await shortest(found, attempt, isTold ? shrinkRuns : 0);
+  const again = await runOnce(options, short, true);
+  // Code that does not depend on the seed alone may pass this time.
+  const shown = again.outcome.violation === undefined ? first : again;
+  const { outcome, events, journal, fates = [] } = shown;
+  const told = { outcome, events, violation: outcome.violation ?? violation };
+  let story = "";
+  if (journal !== undefined && OF_SERVICES.has(violation.property)) {
+    const mayNeed = shrinkRuns > 0 && shown === again && fates.length > 0;
+    const needsFates = mayNeed && (await attempt({ ...short, fates: [] })) === undefined;
+    story = serviceStory({ ...told, journal, needsFates });
+  } else if (isTold) {
+    story = storyOf(outcome.schedule, told.violation, events);
+  }
+  const report =
+    writeReport(options, shown, seed, story) ??
+    options.report ??
+    'add report: "run.html" to see the run in a browser';
+  return new SimulationError({ seed, violation, story, cause: first.cause, report });
+}
+
+/** Writes the page of a run that was found with `seed`, if the option `report` is set. Returns the reason if that fails. */
+function writeReport(
+  { report }: CustomOptions,
+  { outcome, events, journal }: Run,
+  seed: number,
+  story: string,
+): string | undefined {
+  const run = { name: `seed ${seed}`, command: `simulate({ ..., seed: ${seed} })` };
+  const service = journal && { story, bars: journal.bars };
+  return report && writeOutput(report, reportHtml(outcome, events, run, service));
 }
 
 /** Repeats the first run, and writes its page. */
-async function checkDeterminism(options: CustomOptions, first: Outcome): Promise<void> {
-  const { schedule, hash, events, simulatedMs } = first;
-  const trace: TraceEvent[] = [];
-  const onEvent = (event: TraceEvent): unknown => trace.push(event);
-  const { outcome } = await runOnce(options, schedule, options.report ? { onEvent } : {});
-  if (outcome.hash === hash) {
-    const problem = writeReport(options, outcome, trace, schedule.seed);
+async function checkDeterminism(options: CustomOptions, first: Run): Promise<void> {
+  const { schedule, hash, events, simulatedMs } = first.outcome;
+  const second = await runOnce(options, { schedule }, options.report !== undefined);
+  const difference = firstDifference(first.remarks(), second.remarks());
+  if (second.outcome.hash === hash && difference === undefined) {
+    const problem = writeReport(options, second, schedule.seed, "");
     return throwIfInvalid(problem === undefined ? [] : [problem]);
   }
-  const text = `two runs with the same seed differ (${events} and ${outcome.events} events): the machine, the workload or a handler depends on a clock, randomness, I/O, or the state of an earlier run`;
+  const text =
+    difference === undefined
+      ? "two runs with the same seed differ, but not in their calls or results: look at long values, and at the data of jobs and snapshots"
+      : `two runs with the same seed differ, first here:\n${difference}`;
   throw new SimulationError({
     seed: schedule.seed,
     violation: {
@@ -261,7 +244,7 @@ function checkEffect({ answered, events, simulatedMs, seed, runs }: SimulationSu
     seed,
     violation: {
       property: "effect",
-      text: `in ${runs} runs, no call of propose, read or a machine was answered and no handler has returned, so nothing was tested`,
+      text: `in ${runs} runs, no call of db, propose or read was answered and no handler has returned, so nothing was tested`,
       node: undefined,
       step: events,
       timeUs: simulatedMs * 1000,

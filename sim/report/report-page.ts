@@ -45,6 +45,16 @@ export interface OperationSpan {
   text: string;
 }
 
+/** An activity in a process of a user's service. A task is a request, or an attempt of a job. */
+export interface ServiceBar {
+  readonly task: { readonly name: string; readonly process: string };
+  readonly type: "task" | "call" | "lock" | "pause" | "death";
+  readonly fromUs: number;
+  toUs: number;
+  outcome: string;
+  label: string;
+}
+
 /**
  * The data of a report. Times are in microseconds. Messages and marks are arrays to keep the page small, because a run
  * can have tens of thousands of messages.
@@ -63,10 +73,23 @@ export interface ReportData {
   readonly marks: readonly MarkRow[];
   readonly faults: readonly FaultSpan[];
   readonly operations: readonly OperationSpan[];
+  /** Only the run of a service has them. */
+  readonly bars?: readonly ServiceBar[];
 }
+
+const LEGEND_OF_MEMBERS = `<span><i style="--c:#a5805a"></i>founding</span> <span><i style="--c:#7c3aed"></i>votes</span> <span><i style="--c:#1d6fd8"></i>entries</span> <span><i style="--c:#0f8a7e"></i>snapshots</span>
+<span><i style="--c:#9aa4b2"></i>heartbeats</span> <span><i class="answer"></i>responses</span> <span><b class="crash">×</b>lost</span>
+<span><b class="commit">▲</b>commit</span> <span><b class="append">■</b>append</span> <span><b class="crash">✖</b>crash</span>
+<span><s class="leader"></s>leader</span> <span><s class="candidate"></s>candidate</span> <span><s class="follower"></s>follower, one colour per term</span>
+<span><s style="--c:#4fae74"></s>call applied</span> <span><s style="--c:#8492a6"></s>rejected</span> <span><s style="--c:#e0a416"></s>unknown</span>`;
+
+const LEGEND_OF_SERVICE = `<span><s style="--c:#5b8def"></s>request or job</span> <span><s style="--c:#4fae74"></s>call succeeded</span>
+<span><s style="--c:#8492a6"></s>rejected</span> <span><s style="--c:#e0a416"></s>unknown or cut short</span> <span><s style="--c:#c5ccd6"></s>not ended</span>
+<span><s style="--c:#a78bfa"></s>lock</span> <span><s style="--c:#f0616c"></s>pause</span> <span><b class="crash">✖</b>death</span>`;
 
 export function reportPage(data: ReportData): string {
   const { title, violation, story, command } = data;
+  const isService = data.bars !== undefined;
   // Otherwise a tag in the text could end the script.
   const json = JSON.stringify(data).replaceAll("<", "\\u003c");
   const verdict =
@@ -85,24 +108,23 @@ export function reportPage(data: ReportData): string {
 <title>${escaped(title)}</title>
 <style>${fileOfPage("style.css")}</style>
 </head>
-<body>
+<body${isService ? ' class="service"' : ""}>
 <header>
 <h1>${escaped(title)}</h1>
 ${verdict}
+${isService ? told : ""}
 </header>
 <nav>
 <button id="zoom-in" title="zoom in, or use the mouse wheel" aria-label="zoom in">+</button><button id="zoom-out" title="zoom out" aria-label="zoom out">−</button>
 <button id="all">whole run</button><button id="end">${violation === undefined ? "the end" : "the violation"}</button>
 <label title="shortens periods with nothing but heartbeats"><input type="checkbox" id="squeeze"> shorten quiet periods</label>
-<label><input type="checkbox" id="heartbeats"> heartbeats</label>
-<label${violation === undefined ? " hidden" : ""}><input type="checkbox" id="past"> only possible causes</label>
+<label${isService ? "" : " hidden"}><input type="checkbox" id="members"> members and their messages</label>
+<label class="raft"><input type="checkbox" id="heartbeats"> heartbeats</label>
+<label class="raft"${violation === undefined ? " hidden" : ""}><input type="checkbox" id="past"> only possible causes</label>
 <span id="range"></span>
-<span class="legend">
-<span><i style="--c:#a5805a"></i>founding</span> <span><i style="--c:#7c3aed"></i>votes</span> <span><i style="--c:#1d6fd8"></i>entries</span> <span><i style="--c:#0f8a7e"></i>snapshots</span>
-<span><i style="--c:#9aa4b2"></i>heartbeats</span> <span><i class="answer"></i>responses</span> <span><b class="crash">×</b>lost</span>
-<span><b class="commit">▲</b>commit</span> <span><b class="append">■</b>append</span> <span><b class="crash">✖</b>crash</span>
-<span><s class="leader"></s>leader</span> <span><s class="candidate"></s>candidate</span> <span><s class="follower"></s>follower, one colour per term</span>
-<span><s style="--c:#4fae74"></s>call applied</span> <span><s style="--c:#8492a6"></s>rejected</span> <span><s style="--c:#e0a416"></s>unknown</span>
+${isService ? `<span class="legend">${LEGEND_OF_SERVICE}</span>` : ""}
+<span class="legend raft">
+${LEGEND_OF_MEMBERS}
 </span>
 </nav>
 <svg id="overview" role="img" aria-label="the whole run"></svg>
@@ -110,7 +132,7 @@ ${verdict}
 <div id="tip" role="tooltip" hidden></div>
 <footer>
 <p>Use the mouse wheel to zoom, drag to move, and double-click to see the whole run. Point at anything for details. Click in the strip at the top to go to that time.</p>
-${told}
+${isService ? "" : told}
 <p>Replay: <code>${escaped(command)}</code></p>
 </footer>
 <script type="application/json" id="data">${json}</script>

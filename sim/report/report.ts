@@ -12,6 +12,7 @@ import type {
   NodeSpan,
   OperationSpan,
   ReportData,
+  ServiceBar,
 } from "./report-page.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { causalPast } from "../engine/causal-past.ts";
@@ -28,9 +29,32 @@ export interface RunName {
   readonly command: string;
 }
 
+/** The story and the activities of a user's service. The page shows them first, and the members only on request. */
+export interface Service {
+  readonly story: string;
+  readonly bars: readonly ServiceBar[];
+}
+
 /** Returns the HTML page. */
-export function reportHtml(outcome: Outcome, events: readonly TraceEvent[], run: RunName): string {
-  return reportPage(reportData(outcome, events, run));
+export function reportHtml(
+  outcome: Outcome,
+  events: readonly TraceEvent[],
+  run: RunName,
+  service?: Service,
+): string {
+  const data = reportData(outcome, events, run);
+  if (service === undefined) return reportPage(data);
+  const endUs = data.endUs + 1;
+  return reportPage({
+    ...data,
+    title: data.title.replace(/node(s?)$/, "member$1"),
+    story: service.story,
+    // The violation follows all that happens in its microsecond.
+    violation: data.violation && { ...data.violation, timeUs: data.violation.timeUs + 0.4 },
+    endUs,
+    operations: [],
+    bars: service.bars.map((bar) => ({ ...bar, toUs: Math.min(bar.toUs, endUs) })),
+  });
 }
 
 function reportData(

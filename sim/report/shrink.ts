@@ -88,7 +88,9 @@ export function isOfSameKind(found: Violation, violation: Violation): boolean {
   return kindOf(found) === kindOf(violation);
 }
 
-/** The property, and for properties that cover different errors also the message without its numbers. */
+/** The property, and for properties that cover different errors also the message without its numbers and ids. */
 function kindOf({ property, text }: Violation): string {
-  return GENERIC_PROPERTIES.has(property) ? `${property} ${text.replaceAll(/\d+/g, "")}` : property;
+  return GENERIC_PROPERTIES.has(property)
+    ? `${property} ${text.replaceAll(/[\w-]*\d[\w-]*/g, "")}`
+    : property;
 }

@@ -32,7 +32,7 @@ export function storyOf(
   const lines = fitted(builder.lines);
   const leftOut = builder.lines.length - lines.length;
   return [
-    titleOf(schedule),
+    titleOf(schedule, events),
     ...lines.map(({ timeUs, text }) => `${stamp(timeUs)}  ${text}`),
     ...(leftOut > 0 ? [`            (${leftOut} less important events are omitted)`] : []),
     `${stamp(violation.timeUs)}  Then, at event ${violation.step}, ${violation.property} is violated:`,
@@ -40,8 +40,19 @@ export function storyOf(
   ].join("\n");
 }
 
-function titleOf(schedule: Schedule): string {
-  const { nodes, faults, operations, raft } = schedule;
+/** Returns the lines about the faults of the cluster. */
+export function faultLines(events: readonly TraceEvent[]): readonly Omit<Line, "rank">[] {
+  if (!events.some(({ type }) => type === "fault")) return [];
+  const builder = new StoryBuilder();
+  for (const event of events) builder.handle(event);
+  return builder.lines.filter(({ rank }) => rank === RANK.fault);
+}
+
+/** Counts what has happened. Clients also make calls that are not in the schedule. */
+function titleOf(schedule: Schedule, events: readonly TraceEvent[]): string {
+  const { nodes, raft } = schedule;
+  const faults = events.filter(({ type }) => type === "fault");
+  const operations = events.filter(({ type }) => type === "invoke");
   const off = [
     ...(raft.preVote === false ? ["PreVote"] : []),
     ...(raft.checkQuorum === false ? ["CheckQuorum"] : []),
@@ -269,6 +280,7 @@ function rangeText(terms: readonly number[]): string {
   return terms.length === 2 ? `terms ${first} and ${last}` : `terms ${first} to ${last}`;
 }
 
-function stamp(timeUs: number): string {
+/** Formats a time for the first column of a story. */
+export function stamp(timeUs: number): string {
   return `${(timeUs / 1000).toFixed(1)} ms`.padStart(10);
 }

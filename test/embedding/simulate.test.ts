@@ -93,7 +93,7 @@ test("a check in a query before a write in a command is found, and the error sho
   expect(error.property).toBe("invariant");
   expect(error.message).toContain("more tickets than seats");
   expect(error.message).toContain(`replay: simulate({ ..., seed: ${error.seed} })`);
-  expect(error.story).toMatch(/calls shop\.sold\(\)[^]*calls shop\.add\(\)/);
+  expect(error.story).toMatch(/shop\.sold\(\) returns \d[^]*calls shop\.add\(\)/);
 });
 
 test("the same check inside the command passes, with a handler that calls a command", async () => {

@@ -3,8 +3,9 @@
  * into the page as it is, so its types are in comments.
  */
 
-/** @import { FaultSpan, OperationSpan, ReportData } from "../report-page.ts" */
+/** @import { FaultSpan, OperationSpan, ReportData, ServiceBar } from "../report-page.ts" */
 /** @typedef {{ from: number, to: number }} View */
+/** @typedef {View & { bar: ServiceBar, left: number, right: number, label: string, labelAt: number, row: number }} Placed */
 
 /** @type {(id: string) => HTMLElement} */
 const by = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -46,7 +47,9 @@ const KINDS = {
   SnapshotChunkResponse: "#5cbcb2",
   StateRequest: "#5cbcb2",
 };
-const LEFT = 58,
+const bars = data.bars ?? [];
+const isService = data.bars !== undefined;
+const LEFT = isService ? 92 : 58,
   RIGHT = 18,
   TOP = 30,
   LANE = 96,
@@ -57,21 +60,27 @@ const color = (term) => (term === 0 ? TERMS[0] : TERMS[1 + ((term - 1) % (TERMS.
 /** @type {(type: string) => boolean} */
 const isHeartbeat = (type) => type.startsWith("Heartbeat");
 /** @type {(value: number) => string} */
-const ms = (us) => `${(us / 1000).toFixed(us % 1000 === 0 ? 0 : 3)} ms`;
+const ms = (us) => `${(us / 1000).toFixed(Math.floor(us) % 1000 === 0 ? 0 : 3)} ms`;
 /** @type {(text: string) => string} */
 const escape = (text) => text.replace(/[&<>"]/g, (c) => `&#${c.charCodeAt(0)};`);
 
 // The time axis: linear, or with quiet periods shortened. It is linear between two knots.
 const QUIET = 4000;
+/** For a service, all steps get the same width, because its code takes no time. */
+const STEP = 12000;
 const knots = [
   ...new Set([
     0,
     data.endUs,
-    ...data.spans.flatMap((s) => [s.fromUs, s.toUs]),
     ...data.faults.flatMap((f) => [f.fromUs, f.toUs]),
-    ...data.operations.flatMap((o) => [o.fromUs, o.toUs]),
-    ...data.messages.filter((m) => !isHeartbeat(m[4])).flatMap((m) => [m[2], m[3]]),
-    ...data.marks.filter((m) => m[2] !== "durable" && m[2] !== "apply").map((m) => m[1]),
+    ...(isService
+      ? [data.violation?.timeUs ?? 0, ...bars.flatMap((b) => [b.fromUs, b.toUs])]
+      : [
+          ...data.spans.flatMap((s) => [s.fromUs, s.toUs]),
+          ...data.operations.flatMap((o) => [o.fromUs, o.toUs]),
+          ...data.messages.filter((m) => !isHeartbeat(m[4])).flatMap((m) => [m[2], m[3]]),
+          ...data.marks.filter((m) => m[2] !== "durable" && m[2] !== "apply").map((m) => m[1]),
+        ]),
   ]),
 ].toSorted((a, b) => a - b);
 /** @type {number[]} */
@@ -79,11 +88,10 @@ let axisAt = [];
 /** @param {boolean} isSqueezed */
 function setAxis(isSqueezed) {
   axisAt = [0];
-  for (let n = 1; n < knots.length; n += 1)
-    axisAt.push(
-      axisAt[n - 1] +
-        (isSqueezed ? Math.min(QUIET, knots[n] - knots[n - 1]) : knots[n] - knots[n - 1]),
-    );
+  for (let n = 1; n < knots.length; n += 1) {
+    const gap = knots[n] - knots[n - 1];
+    axisAt.push(axisAt[n - 1] + (!isSqueezed ? gap : isService ? STEP : Math.min(QUIET, gap)));
+  }
 }
 /** @type {(value: number, from: number[], to: number[]) => number} */
 function between(value, from, to) {
@@ -105,7 +113,7 @@ const timeOf = (place) => between(place, axisAt, knots);
 // The visible part, in microseconds on the axis.
 const focusUs = data.violation ? data.violation.timeUs : data.endUs;
 const isShort = data.endUs < 1500000;
-checkbox("squeeze").checked = data.violation !== undefined;
+checkbox("squeeze").checked = isService || data.violation !== undefined;
 let whole = { from: 0, to: 0 };
 let view = whole;
 let focus = 0;
@@ -120,6 +128,12 @@ function start() {
   whole = { from: 0, to: onAxis(data.endUs) * 1.02 };
   focus = onAxis(focusUs);
   view = isShort ? whole : data.violation ? near() : { from: 0, to: Math.min(whole.to, 1500000) };
+  if (!isService || !checkbox("squeeze").checked) return;
+  // If only one process has died or was paused, the cause is there.
+  const hits = bars.filter(({ type }) => type === "death" || type === "pause");
+  const from = hits.length === 1 ? Math.max(0, onAxis(hits[0].fromUs) - 15 * STEP) : 0;
+  if (whole.to <= 70 * STEP) view = whole;
+  else view = data.violation && hits.length !== 1 ? near() : { from, to: from + 50 * STEP };
 }
 start();
 /** @type {(value: number) => number} */
@@ -150,11 +164,11 @@ function rowsOf(items) {
 const lasting = data.faults.filter((fault) => fault.toUs > fault.fromUs);
 const faultRows = Math.min(6, rowsOf(data.faults));
 const operationRows = Math.min(8, rowsOf(data.operations));
-const lanesTop = TOP + faultRows * 17 + 26;
+let lanesTop = 0,
+  clientsTop = 0,
+  height = 0;
 /** @type {(value: number) => number} */
 const laneY = (node) => lanesTop + 30 + node * LANE;
-const clientsTop = lanesTop + count * LANE - 14;
-const height = clientsTop + operationRows * 11 + 30;
 /** @type {string[]} */
 const tips = [];
 /** @type {(text: string) => string} */
@@ -162,26 +176,30 @@ const tipped = (text) => ` data-tip="${tips.push(text) - 1}"`;
 
 function draw() {
   width = picture.clientWidth;
+  tips.length = 0;
+  const hasMembers = !isService || checkbox("members").checked;
+  const service = processes(TOP + faultRows * 17 + 14);
+  lanesTop = service.bottom + 12;
+  clientsTop = lanesTop + count * LANE - 14;
+  height = hasMembers ? clientsTop + operationRows * 16 + 30 : lanesTop + 14;
   picture.setAttribute("viewBox", `0 0 ${width} ${height}`);
   picture.style.height = `${height}px`;
-  tips.length = 0;
-  const out = [DEFS, axis()];
-  faults(out);
-  lanes(out);
-  messages(out);
-  marks(out);
-  operations(out);
-  end(out);
+  const out = [DEFS, axis(), service.picture];
+  faults(out, hasMembers);
+  if (hasMembers) for (const part of [lanes, messages, marks, operations]) part(out);
+  end(out, hasMembers);
   out.push(`<rect x="0" y="24" width="${LEFT - 8}" height="${height}" fill="var(--paper)"/>`);
-  data.nodes.forEach((name, node) =>
-    out.push(`<text class="name" x="14" y="${laneY(node) + 5}">${name}</text>`),
-  );
+  out.push(service.names);
+  if (hasMembers)
+    data.nodes.forEach((name, node) =>
+      out.push(`<text class="name" x="14" y="${laneY(node) + 5}">${name}</text>`),
+    );
   if (faultRows > 0) out.push(`<text class="dim" x="12" y="${TOP + 17}">faults</text>`);
   if (operationRows > 0) out.push(`<text class="dim" x="12" y="${clientsTop + 14}">clients</text>`);
   picture.innerHTML = out.join("");
   by("range").textContent =
     `${(timeOf(view.from) / 1000).toFixed(1)} to ${(timeOf(view.to) / 1000).toFixed(1)} ms${hidden}`;
-  drawOverview();
+  drawOverview(hasMembers);
 }
 
 const ARROW_HEADS = [...new Set(Object.values(KINDS))].map(
@@ -212,9 +230,9 @@ function axis() {
   return out;
 }
 
-/** @param {string[]} out */
-function faults(out) {
-  for (const fault of lasting) {
+/** @type {(out: string[], hasMembers: boolean) => void} */
+function faults(out, hasMembers) {
+  for (const fault of hasMembers ? lasting : []) {
     if (!inView(fault.fromUs, fault.toUs) || fault.type === "crash" || fault.type === "crash-many")
       continue;
     const left = Math.max(LEFT - 8, x(fault.fromUs)),
@@ -354,16 +372,100 @@ function operations(out) {
   for (const one of data.operations) {
     const row = rows.get(one) ?? 0;
     if (row >= operationRows || !inView(one.fromUs, one.toUs)) continue;
-    const left = Math.max(LEFT - 8, x(one.fromUs));
+    const left = Math.max(LEFT - 8, x(one.fromUs)),
+      wide = Math.max(3, x(one.toUs) - left),
+      y = clientsTop + 6 + row * 16;
     out.push(
-      `<rect class="operation" x="${left}" y="${clientsTop + 6 + row * 11}" width="${Math.max(3, x(one.toUs) - left)}" height="9" rx="2" fill="${OUTCOMES[one.outcome] || "#555"}"${tipped(`${one.text}\n${ms(one.fromUs)} to ${ms(one.toUs)}`)}/>`,
+      `<rect class="operation" x="${left}" y="${y}" width="${wide}" height="14" rx="2" fill="${OUTCOMES[one.outcome] || "#555"}"${tipped(`${one.text}\n${ms(one.fromUs)} to ${ms(one.toUs)}`)}/>`,
+      `<text x="${left + 4}" y="${y + 11}" style="font-size:11px;fill:#1c2430">${escape(cut(one.text.split("\n")[0], wide - 6))}</text>`,
     );
   }
 }
 
-/** @param {string[]} out */
-function end(out) {
-  if (data.calmUs !== undefined && inView(data.calmUs, data.calmUs))
+/** Approximate width of a character of a label, in pixels. */
+const CHARACTER = 6.3;
+/** @type {(text: string, pixels: number) => string} */
+function cut(text, pixels) {
+  const room = Math.floor(pixels / CHARACTER);
+  return text.length <= room ? text : room < 5 ? "" : `${text.slice(0, room - 1)}…`;
+}
+
+/** @type {Record<string, string | undefined>} */
+const BARS = { task: "#5b8def", lock: "#a78bfa", pause: "#f0616c" };
+const MAX_LABELS = 150,
+  MAX_BARS = 3000,
+  ROW = 22;
+/**
+ * Draws a lane for each process of a service. Each request or job has rows of its own, in which the labels do not overlap.
+ * @param {number} top
+ */
+function processes(top) {
+  const shown = bars.filter((bar) => inView(bar.fromUs, bar.toUs)).slice(0, MAX_BARS);
+  const hasLabels = shown.length <= MAX_LABELS;
+  let [drawn, names, bottom] = ["", "", top];
+  for (const [process, all] of groups(shown, (bar) => bar.task.process)) {
+    /** The right end of each row. @type {number[]} */
+    const ends = [];
+    for (const own of groups(all, (bar) => bar.task.name).values()) {
+      const placed = packed(own, hasLabels);
+      const tall = Math.max(...placed.map(({ row }) => row)) + 1;
+      const left = Math.min(...placed.map((each) => each.from)),
+        right = Math.max(...placed.map((each) => each.to));
+      let first = 0;
+      while (ends.slice(first, first + tall).some((last) => last > left)) first += 1;
+      for (let row = first; row < first + tall; row += 1) ends[row] = right;
+      for (const each of placed) drawn += barOf(each, bottom + 6 + (first + each.row) * ROW);
+    }
+    drawn += `<path d="M0,${bottom}H${width}" stroke="var(--edge)"/>`;
+    names += `<text x="10" y="${bottom + 20}" style="font-weight:600">${process}</text>`;
+    bottom += ends.length * ROW + 10;
+  }
+  return { picture: drawn, names, bottom };
+}
+
+/** @type {(all: readonly ServiceBar[], keyOf: (bar: ServiceBar) => string) => Map<string, ServiceBar[]>} */
+function groups(all, keyOf) {
+  /** @type {Map<string, ServiceBar[]>} */
+  const found = new Map();
+  for (const bar of all) found.set(keyOf(bar), [...(found.get(keyOf(bar)) ?? []), bar]);
+  return found;
+}
+
+/** @type {(own: readonly ServiceBar[], hasLabels: boolean) => Placed[]} */
+function packed(own, hasLabels) {
+  /** @type {number[]} */
+  const ends = [];
+  return own.map((bar) => {
+    const left = Math.max(LEFT - 8, x(bar.fromUs)),
+      right = Math.max(left + 3, Math.min(width, x(bar.toUs)));
+    const label = hasLabels ? cut(bar.label, Math.max(520, right - left)) : "";
+    const long = label.length * CHARACTER;
+    // At the right edge, a label begins before its bar.
+    const labelAt = Math.min(left + (bar.type === "death" ? 12 : 4), width - long - 4);
+    const [from, to] = [Math.min(left, labelAt), Math.max(right, labelAt + long) + 2];
+    let row = ends.findIndex((last) => last <= from);
+    if (row < 0) row = ends.length;
+    ends[row] = to;
+    return { bar, left, right, label, labelAt, from, to, row };
+  });
+}
+
+/** @type {(placed: Placed, y: number) => string} */
+function barOf({ bar, left, right, label, labelAt }, y) {
+  const { type, outcome, task } = bar;
+  const isFault = type === "death" || type === "pause";
+  const fill = (outcome === "ok" || type !== "task" ? BARS[type] : undefined) ?? OUTCOMES[outcome];
+  const shape =
+    type === "death"
+      ? `<path d="M${left - 6},${y + 3}l12,12m0,-12l-12,12" stroke="#d11f2f" stroke-width="4" stroke-linecap="round"`
+      : `<rect x="${left}" y="${y}" width="${right - left}" height="18" rx="3" fill="${fill}" fill-opacity=".45"`;
+  const said = `${task.process}, ${task.name}\n${bar.label}\n${ms(bar.fromUs)} to ${ms(bar.toUs)}`;
+  return `${shape} class="bar ${type}"${tipped(said)}/><text class="label" x="${labelAt}" y="${y + 13}"${isFault || type === "task" ? ' style="font-weight:600"' : ""}>${escape(label)}</text>`;
+}
+
+/** @type {(out: string[], hasMembers: boolean) => void} */
+function end(out, hasMembers) {
+  if (hasMembers && data.calmUs !== undefined && inView(data.calmUs, data.calmUs))
     out.push(
       `<path d="M${x(data.calmUs)},20V${height}" stroke="var(--green)" stroke-dasharray="6 4"/><text x="${x(data.calmUs) + 5}" y="${height - 8}" style="fill:var(--green)">faults end</text>`,
     );
@@ -377,13 +479,15 @@ function end(out) {
     out.push(
       `<circle class="violation" cx="${px}" cy="${laneY(node)}" r="17" fill="none" stroke="#d11f2f" stroke-width="3.5"/>`,
     );
-  const label = `${property} violated`;
+  const label = `${property} violated`,
+    wide = Math.max(96, 8 * label.length);
   out.push(
-    `<rect class="violation" x="${isRight ? px - 96 : px}" y="18" width="96" height="20" rx="3" fill="#d11f2f"${tipped(`${property}\n${text}\n${ms(timeUs)}`)}/><text x="${isRight ? px - 48 : px + 48}" y="32" text-anchor="middle" style="fill:#fff;font-weight:600">${label}</text>`,
+    `<rect class="violation" x="${isRight ? px - wide : px}" y="18" width="${wide}" height="20" rx="3" fill="#d11f2f"${tipped(`${property}\n${text}\n${ms(timeUs)}`)}/><text x="${px + (isRight ? -wide : wide) / 2}" y="32" text-anchor="middle" style="fill:#fff;font-weight:600">${label}</text>`,
   );
 }
 
-function drawOverview() {
+/** @param {boolean} hasMembers */
+function drawOverview(hasMembers) {
   const wide = overview.clientWidth,
     lane = 44 / count;
   /** @param {number} place */
@@ -397,13 +501,21 @@ function drawOverview() {
       out.push(
         `<rect x="${ox(fault.fromUs)}" y="${5 + node * lane}" width="${ox(fault.toUs) - ox(fault.fromUs)}" height="${lane - 1}" fill="var(--cut)"/>`,
       );
-  for (const span of data.spans) {
+  for (const { type, fromUs, toUs } of hasMembers ? [] : bars)
+    if (type === "task")
+      out.push(
+        `<rect x="${ox(fromUs)}" y="18" width="${ox(toUs) - ox(fromUs)}" height="18" fill="${BARS.task}" opacity=".3"/>`,
+      );
+  for (const span of hasMembers ? data.spans : []) {
     const tall =
       (lane - 2) * (span.role === "leader" ? 0.95 : span.role === "follower" ? 0.25 : 0.6);
     out.push(
       `<rect x="${ox(span.fromUs)}" y="${5 + (span.node + 0.5) * lane - tall / 2}" width="${Math.max(0.7, ox(span.toUs) - ox(span.fromUs))}" height="${tall}" fill="${color(span.term)}" opacity="${span.role === "follower" ? 0.5 : 1}"/>`,
     );
   }
+  for (const { type, fromUs } of bars)
+    if (type === "death" || type === "pause")
+      out.push(`<circle cx="${ox(fromUs)}" cy="7" r="4" fill="#d11f2f"/>`);
   for (const [node, time, type] of data.marks)
     if (type === "crash")
       out.push(
@@ -443,6 +555,7 @@ by("squeeze").addEventListener("change", () => {
 });
 by("heartbeats").addEventListener("change", draw);
 by("past").addEventListener("change", draw);
+by("members").addEventListener("change", draw);
 picture.addEventListener(
   "wheel",
   (event) => {

@@ -110,14 +110,13 @@ test("a handler that charges a card before it records it is found, and the story
   expect(property).toBe("atEnd");
   expect(message).toContain("a customer has paid twice");
   expect(message).toContain(`QUORATE_SEED=${seed}`);
-  expect(message).toMatch(/\(attempt 1\) has the outcome "unknown" \(its process dies\)\n/);
-  expect(message).toMatch(/ms {2}c\d+ calls invoice with { order: \d+ } \(attempt 2\)\n/);
+  expect(message).toMatch(
+    /ms ! worker \d+, (invoice job \d+) +the process dies [^]*\1 +starts attempt 2 with { order: \d+ }\n/,
+  );
 });
 
 test("a handler that records a charge before it charges the card is found, because its process dies at the await in between", async () => {
   const { message } = await violationOf({
-    // The first seed that finds it.
-    seed: 2,
     runs: 20,
     jobs: {
       invoice: async ({ id }, _, { model }) => {
@@ -136,9 +135,6 @@ test("a handler that records a charge before it charges the card is found, becau
 
 test("a workload that saves an order and adds its job in two calls is found, because its process dies in between", async () => {
   const { message } = await violationOf({
-    // With so many calls, a process almost always dies between the two halves of one.
-    members: 3,
-    callsPerSecond: 200,
     jobs: { mail: (job: KvJob<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
     workload: async ({ db, random }) => {
       const order = random.below(1_000_000);

@@ -504,7 +504,7 @@ describe("simulate refuses useless tests", () => {
 
   test("a workload that behaves differently in each run is refused", async () => {
     let calls = 0;
-    const { property } = await violationOf({
+    const { property, message } = await violationOf({
       ...SHORT,
       machine: () => new Tally(),
       workload: async ({ propose, sleep }) => {
@@ -514,6 +514,9 @@ describe("simulate refuses useless tests", () => {
       },
     });
     expect(property).toBe("determinism");
+    expect(message).toMatch(
+      /first here:\n {2}run 1: {2}at [\d.]+ ms, c\d calls propose "a"\n {2}run 2: /,
+    );
   });
 });
 
@@ -539,7 +542,11 @@ test("missing, unknown, mistyped and out-of-range options of simulate are refuse
   const valid = { machine: () => new Tally(), workload };
   const cases: readonly (readonly [options: unknown, text: RegExp])[] = [
     [undefined, /options must be an object, not undefined/],
-    [{}, /machine must be a function, not undefined; workload must be a function, not undefined/],
+    [{}, /^workload must be a function, not undefined/],
+    [
+      { machine: undefined },
+      /machine must be a function, not undefined; workload must be a function, not undefined/,
+    ],
     [{ ...valid, machine: new Tally() }, /machine must be a function, not Tally/],
     [
       { ...valid, machine: () => ({}) },

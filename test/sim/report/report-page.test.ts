@@ -11,6 +11,7 @@ import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { simulate } from "../../../sim/custom/index.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { reportHtml } from "../../../sim/report/report.ts";
 import type { Outcome } from "../../../sim/cluster/outcome.ts";
@@ -56,6 +57,39 @@ describe("the report page", () => {
     expect(await page.locator("pre").textContent()).toContain("S7 is violated");
     expect(requests).toHaveLength(1);
     expect(errors).toEqual([]);
+  });
+
+  test("the page of a service has labelled bars, and shows the members only on request", async ({
+    skip,
+  }) => {
+    skip(CHROMIUM === undefined, WHY_NOT);
+    const report = join(folder, "service.html");
+    const run = simulate({
+      members: 1,
+      profile: "calm",
+      durationMs: 100,
+      shrinkRuns: 0,
+      report,
+      workload: ({ db }) => db.lock("<file>").run(() => db.put("n", 1)),
+      invariant({ keys }) {
+        if (keys.has("n")) throw new Error("n is written");
+      },
+    });
+    await expect(run).rejects.toThrow("n is written");
+    const own = await browser.newPage();
+    own.on("pageerror", (error) => errors.push(error.message));
+
+    await own.goto(pathToFileURL(report).href);
+
+    const labels = (await own.locator("#picture .label").allTextContents()).join("\n");
+    expect(labels).toMatch(/^request 1$[^]*^holds the lock '<file>' with the token \d+$/m);
+    expect(labels).toContain("db.put('n', 1)");
+    expect(await own.locator("pre").textContent()).not.toContain("appends");
+    expect(await own.locator("#picture text.name").allTextContents()).toEqual([]);
+    await own.check("#members");
+    expect(await own.locator("#picture text.name").allTextContents()).toEqual(["n1"]);
+    expect(errors).toEqual([]);
+    await own.close();
   });
 
   test("the page opens with quiet periods shortened, and supports dark mode", async ({ skip }) => {
