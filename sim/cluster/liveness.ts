@@ -106,7 +106,11 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
       `the leader changed from ${leaderBefore} to ${leaderOf(simulation)} although there was no fault`,
       undefined,
     );
-  checkRest(simulation, core);
+  // Clients that renew leases can have a write in flight at any one moment.
+  if (workload.isNeverSilent === true)
+    await scheduler.run(scheduler.nowUs + timeoutUs, () => unrest(simulation, core) === undefined);
+  const busy = unrest(simulation, core);
+  if (busy !== undefined) safety.report("S24", busy.text, busy.slot);
   await runDrills(simulation, core, async (situation) => {
     await awaitLastCalls(simulation);
     await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs, situation);
@@ -295,8 +299,11 @@ function leaderOf(simulation: Simulation): string {
   return state === undefined ? "none" : `${state.options.id} in term ${state.currentTerm}`;
 }
 
-/** S24: nodes at rest hold no unfinished work. */
-function checkRest(simulation: Simulation, core: readonly number[]): void {
+/** S24: nodes at rest hold no unfinished work. Returns the first node that does. */
+function unrest(
+  simulation: Simulation,
+  core: readonly number[],
+): { readonly slot: number; readonly text: string } | undefined {
   for (const slot of core) {
     const incarnation = simulation.processes[slot]?.incarnation;
     const state = incarnation?.node?.state;
@@ -318,8 +325,9 @@ function checkRest(simulation: Simulation, core: readonly number[]): void {
         : []),
     ];
     if (problems.length > 0)
-      simulation.safety.report("S24", `at rest, on n${slot + 1}: ${problems.join("; ")}`, slot);
+      return { slot, text: `at rest, on n${slot + 1}: ${problems.join("; ")}` };
   }
+  return undefined;
 }
 
 function stateText(simulation: Simulation, core: readonly number[]): string {

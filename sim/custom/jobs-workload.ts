@@ -174,7 +174,9 @@ export class JobsWorkload implements Workload<ClientOperation> {
     let gateUs = 0;
     Reflect.defineProperty(process.actor, "gateUs", {
       get: () => Math.max(gateUs, process.pause?.untilUs ?? 0),
-      set: (value: number) => (gateUs = value),
+      set: (value: number) => {
+        gateUs = value;
+      },
     });
     this.#recorded.watch(process.store, "db");
     return process;

@@ -35,9 +35,9 @@ export class RecordedCalls {
     const watched = Object.isFrozen(target) ? { ...target } : target;
     this.#known.add(watched);
     for (const [name, method] of methodsOf(target)) {
+      const call = method.bind(target);
       const value: Method = (...given) => {
         const running = runningNow();
-        const call: Method = (...all) => method.apply(target, all);
         // The library calls its own methods, too.
         if (running === undefined) return call(...given);
         if (!isMachine && HANDLES.has(name)) return this.#handle(call, given, path, name);

@@ -179,6 +179,19 @@ test("a correct service that only has keys passes, and one that never calls db i
   expect((await violationOf({ ...ONCE, workload: () => undefined })).property).toBe("effect");
 });
 
+test("a service that keeps renewing its leases passes, although its members are rarely at rest", async () => {
+  const { answered } = await simulate({
+    ...ONCE,
+    members: 3,
+    durationMs: 1000,
+    callsPerSecond: 100,
+    seed: 2,
+    workload: ({ db }) => db.grantLease({ ttlMs: 2000 }),
+  });
+
+  expect(answered).toBeGreaterThan(50);
+});
+
 function randomValues(): string[] {
   return [
     crypto.randomUUID(),
@@ -239,7 +252,7 @@ test("a counter that outlives a run is named by the first call or the first key 
   let count = 0;
   const shop = defineMachine("shop", {
     tables: { ids: table<number>() },
-    commands: { add: ({ ids }) => void ids.set("last", (count += 1)) },
+    commands: { add: ({ ids }) => ids.set("last", (count += 1)) },
   });
 
   const call = await violationOf({ ...ONCE, workload: ({ db }) => db.put("id", (count += 1)) });
