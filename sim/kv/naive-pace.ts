@@ -74,3 +74,11 @@ export function withStart(
 function recent(counted: readonly number[], perMs: number, time: number): readonly number[] {
   return counted.filter((start) => time - start < perMs + Math.min(100, perMs / 10));
 }
+
+/** Returns the cluster time at which a job is due, and its appointment. */
+export function dueOf(
+  { delayMs = 0, at }: { readonly delayMs?: number | undefined; readonly at?: number | undefined },
+  { time }: { readonly time: number },
+): { readonly dueAt: number; readonly at: number | undefined } {
+  return { dueAt: delayMs === 0 ? time : time + delayMs + 1, at };
+}

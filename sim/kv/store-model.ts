@@ -200,14 +200,8 @@ export class StoreModel {
       case "pack":
         for (const put of command.puts) this.#operate(put, moment);
         return OK;
-      case "job-pack": {
-        const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
-        for (const [at, job] of command.jobs.entries()) {
-          const status = job && this.#operate(job, moment).status;
-          if (status === "updated" || status === "full") result[status].push(at);
-        }
-        return result;
-      }
+      case "job-pack":
+        return this.#addJobs(command, moment);
       case "transaction":
         return this.#transaction(command, moment);
       case "call":
@@ -261,6 +255,15 @@ export class StoreModel {
       default:
         return this.#executeForJobs(command, moment);
     }
+  }
+
+  #addJobs({ jobs }: KvCommand<"job-pack">, moment: Moment): KvResult {
+    const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
+    for (const [at, job] of jobs.entries()) {
+      const status = job && this.#operate(job, moment).status;
+      if (status === "updated" || status === "full") result[status].push(at);
+    }
+    return result;
   }
 
   #executeForJobs(command: JobCommand, moment: Moment): KvResult {

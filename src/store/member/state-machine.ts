@@ -51,7 +51,6 @@ import type {
   Sender,
 } from "../protocol/commands.ts";
 import { withoutNeeds } from "../protocol/dates.ts";
-import type { QueryForJobs } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { LockQuery, RequestId } from "../protocol/locks.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
@@ -374,7 +373,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
       case "worker":
         return this.#attendance.screen(query, this.#jobAnswers.newsFor(query));
       case "schedules":
-        return this.#scans.run(() => this.#listSchedules(query));
+        return this.#scans.run(() => this.#schedules.list(query));
       case "job":
         return this.#jobAnswers.answer(query, () => this.#timeNow());
       default:
@@ -589,10 +588,6 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
         return this.#schedules.execute(command, moment, () => this.#onExpired());
       },
     };
-  }
-
-  async #listSchedules(query: QueryForJobs<"schedules">): Promise<MachineAnswer> {
-    return { type: "schedules", schedules: await this.#schedules.list(query) };
   }
 
   /** Estimates the cluster time for answers that people read. In an idle cluster, the last command can be old. */

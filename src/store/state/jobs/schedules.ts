@@ -8,6 +8,7 @@ import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Table } from "../../../raft/interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import type { QueryForJobs } from "../../protocol/jobs.ts";
+import type { AnswerTo } from "../../protocol/queries.ts";
 import { FULL, OK } from "../../protocol/results.ts";
 import type {
   ClockCommand,
@@ -113,7 +114,10 @@ export class Schedules {
   }
 
   /** Returns schedules in order of their names. */
-  async list({ after, limit }: QueryForJobs<"schedules">): Promise<readonly ScheduleStatus[]> {
+  async list({
+    after,
+    limit,
+  }: QueryForJobs<"schedules">): Promise<AnswerTo<QueryForJobs<"schedules">>> {
     const schedules: ScheduleStatus[] = [];
     const start = after === undefined ? undefined : `${after}\0`;
     for await (const [, schedule] of this.#table.range({ start })) {
@@ -121,7 +125,7 @@ export class Schedules {
       const { data: _, revision: __, highest: ___, since: ____, ...status } = schedule;
       schedules.push(status);
     }
-    return schedules;
+    return { type: "schedules", schedules };
   }
 
   #carryOut(
