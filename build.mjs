@@ -16,6 +16,8 @@ import { dirname, join, relative } from "node:path";
 
 const PROJECTS = ["tsconfig.json", "src/tools/dashboard/page"];
 const FOLDERS = ["src", "sim", "bench"];
+/** The playground contains some of these known bugs. */
+const MUTANTS = "test/mutants";
 /** Files of the pages for browsers, which the compiler does not copy. */
 const ASSETS = /\.(?:html|css|js)$/;
 const PROGRAM = "dist/bundles/src/tools/cli/main.js";
@@ -70,7 +72,11 @@ function run(...args) {
 process.chdir(import.meta.dirname);
 const settings = ["build.mjs", "bundle.mjs", "package.json", "package-lock.json", "tsconfig.json"];
 const assets = filesIn(FOLDERS, ASSETS);
-const sources = hashOf([...settings, ...assets, ...filesIn(FOLDERS, /\.(?:ts|json)$/)]);
+const sources = hashOf([
+  ...settings,
+  ...assets,
+  ...filesIn([...FOLDERS, MUTANTS], /\.(?:ts|json)$/),
+]);
 const built = FOLDERS.map((folder) => join("dist", folder));
 const stamp = () =>
   `${sources} ${hashOf(filesIn([...built, "dist/bundles"], /\.(?:js|ts|html|css)$/))}`;
@@ -81,6 +87,7 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
   run("bundle.mjs");
+  run("dist/sim/playground/build.js");
   chmodSync(PROGRAM, 0o755);
   writeFileSync(STAMP, stamp());
 }

@@ -16,6 +16,7 @@ const SEPARATE: Readonly<Record<string, readonly string[]>> = {
     "test/acceptance/postgres/**",
   ],
   "test:memory": ["test/acceptance/memory.test.ts"],
+  "test:playground": ["test/sim/playground/browser.test.ts"],
   "test:postgres": ["test/acceptance/postgres/**"],
   "test:upgrade": ["test/acceptance/upgrade.test.ts"],
   "check:setups": ["test/setups/installed.test.ts"],

@@ -63,20 +63,24 @@ export function readMutants(folder: string): readonly Mutant[] {
 
 /** Applies the changes to the files below `root`. Throws if a text to replace does not occur exactly once. */
 export function mutate(root: string, changes: readonly Change[]): void {
-  for (const { file, find, replace } of changes) {
-    const path = join(root, file);
-    const source = readFileSync(path, "utf8");
-    const parts = source.split(textOf(find));
-    if (parts.length !== 2) {
-      throw new RangeError(
-        `${file} must contain this text once, not ${parts.length - 1} times:\n${textOf(find)}\nThe code has changed: update the mutant.`,
-      );
-    }
-    writeFileSync(path, parts.join(textOf(replace)));
+  for (const change of changes) {
+    const path = join(root, change.file);
+    writeFileSync(path, changed(readFileSync(path, "utf8"), change));
   }
 }
 
-function textOf(lines: Lines): string {
+/** Returns the source with a change. Throws if the text to replace does not occur exactly once. */
+export function changed(source: string, { file, find, replace }: Change): string {
+  const parts = source.split(textOf(find));
+  if (parts.length !== 2) {
+    throw new RangeError(
+      `${file} must contain this text once, not ${parts.length - 1} times:\n${textOf(find)}\nThe code has changed: update the mutant.`,
+    );
+  }
+  return parts.join(textOf(replace));
+}
+
+export function textOf(lines: Lines): string {
   return typeof lines === "string" ? lines : lines.join("\n");
 }
 

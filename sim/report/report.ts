@@ -28,13 +28,15 @@ export interface RunName {
   readonly command: string;
 }
 
+type Result = Pick<Outcome, "schedule" | "violation" | "simulatedMs">;
+
 /** Returns the HTML page. */
-export function reportHtml(outcome: Outcome, events: readonly TraceEvent[], run: RunName): string {
+export function reportHtml(outcome: Result, events: readonly TraceEvent[], run: RunName): string {
   return reportPage(reportData(outcome, events, run));
 }
 
 function reportData(
-  { schedule, violation, simulatedMs }: Outcome,
+  { schedule, violation, simulatedMs }: Result,
   events: readonly TraceEvent[],
   { name, command }: RunName,
 ): ReportData {

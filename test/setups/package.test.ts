@@ -100,6 +100,7 @@ describe("the packed files", () => {
       "dist/bundles/src/store/embed/thread-main.js",
       "dist/bundles/src/tools/dashboard/page/index.html",
       "dist/bundles/sim/report/page/script.js",
+      "dist/bundles/playground.html",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
     expect(needed.filter((path) => !isPacked(join(path)))).toEqual([]);

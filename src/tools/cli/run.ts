@@ -17,6 +17,10 @@ export const COMMANDS: Readonly<
     "kill a leader under load, and check that no write is lost",
     async () => (await import("./commands/demo.ts")).demo,
   ],
+  playground: [
+    "write a page on which you can watch and disturb Raft in a browser",
+    async () => (await import("./commands/playground.ts")).playground,
+  ],
   node: [
     "run one member, for a cluster of several machines",
     async () => (await import("./commands/node.ts")).node,

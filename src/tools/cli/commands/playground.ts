@@ -1,0 +1,20 @@
+/** `quorate playground`: writes the page on which Raft runs in a browser. */
+
+import { readFile, writeFile } from "node:fs/promises";
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import { print } from "../terminal.ts";
+
+export function playground(command: Command): void {
+  command
+    .description(
+      `Writes the playground and prints its path. It is one HTML file, which needs no server and no network. Open it in a browser to
+crash nodes, cut links, take a lesson on Raft, or see the simulator catch a known bug.`,
+    )
+    .option("--out <FILE>", "the file to write or replace", "quorate-playground.html")
+    .action(async ({ out }) => {
+      const manifest = import.meta.resolve("quorate/package.json");
+      await writeFile(out, await readFile(new URL("dist/bundles/playground.html", manifest)));
+      print(resolve(out));
+    });
+}
