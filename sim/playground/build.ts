@@ -2,9 +2,9 @@
 
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
-import { relative, resolve } from "node:path";
+import { resolve } from "node:path";
 import { deflateSync } from "node:zlib";
-import { build, context } from "esbuild";
+import { build } from "esbuild";
 import type { BuildOptions, Plugin } from "esbuild";
 import { messageOf } from "../../src/raft/errors.ts";
 import { changed, readMutants, textOf, WITHOUT_ASSERTIONS } from "../mutants/mutant.ts";
@@ -14,9 +14,18 @@ import type { BugCode, PageData, Patch } from "./engine-code.ts";
 
 const PAGE = "sim/playground/page";
 const SUBSTITUTES = resolve(PAGE, "node.ts");
+/** The page contains code of these packages, and so their licences. */
+const PACKAGES = ["base64-js", "buffer", "ieee754", "msgpackr", "sorted-btree"];
 /** The modules of Node that have substitutes. An import of another one fails the build. */
 const SUBSTITUTED =
   /^node:(?:crypto|diagnostics_channel|events|fs|module|net|util|util\/types|worker_threads|zlib)$/;
+
+/** A file with the changes of the bug `id`. */
+interface Variant {
+  readonly id: string;
+  readonly file: string;
+  readonly contents: string;
+}
 
 const read = (path: string): string => readFileSync(path, "utf8");
 const reportFiles = Object.fromEntries(
@@ -33,70 +42,82 @@ function optionsFor(entry: string, files: object, ...plugins: Plugin[]): BuildOp
     bundle: true,
     write: false,
     target: "es2023",
-    minifyWhitespace: true,
-    legalComments: "eof",
+
+    legalComments: "none",
     inject: [SUBSTITUTES],
     define: { "import.meta.url": '"file:///"', FILES: JSON.stringify(JSON.stringify(files)) },
     plugins: [substitutes, ...plugins],
   };
 }
 
-/** Bundles the engine once, and again after each change. Names are not shortened, so that a change stays in one place. */
+/** Bundles the engine with other contents of some files. All code and its names stay, so that a change affects only its own module. */
+async function engineWith(variants: readonly Variant[]): Promise<string> {
+  const plugins = variants.map(({ file, contents }): Plugin => ({
+    name: file,
+    setup: (it) =>
+      it.onLoad({ filter: new RegExp(`${file}$`) }, () => ({ contents, loader: "ts" })),
+  }));
+  return await bundle({ ...optionsFor("worker.ts", {}, ...plugins), treeShaking: false });
+}
+
+async function bundle(options: BuildOptions): Promise<string> {
+  return (await build(options)).outputFiles?.[0]?.text ?? "";
+}
+
+/** Returns the changed files of a bug. If a change no longer fits, the build goes on and the tests of the playground fail. */
+function variantsOf(id: string, changes: readonly Change[]): Variant[] {
+  try {
+    return [...new Set(changes.map(({ file }) => file))].map((file) => {
+      const own = changes.filter((change) => change.file === file);
+      return { id, file, contents: own.reduce(changed, read(file)) };
+    });
+  } catch (error) {
+    process.stderr.write(`The playground lacks a known bug: ${messageOf(error)}\n`);
+    return [];
+  }
+}
+
 async function buildEngine(): Promise<Pick<PageData, "engine" | "bugs">> {
   const mutants = readMutants("test/mutants").filter(({ id }) => BUGS.some((bug) => bug.id === id));
-  const sources = new Map<string, string>();
-  const names = [...WITHOUT_ASSERTIONS, ...mutants.flatMap(({ changes }) => changes)];
-  const filter = new RegExp(`(?:${names.map(({ file }) => file).join("|")})$`);
-  const sourceOf = (file: string): string => sources.get(file) ?? read(file);
-  const bundler = await context(
-    optionsFor(
-      "worker.ts",
-      {},
-      {
-        name: "bugs",
-        setup: (it) =>
-          it.onLoad({ filter }, ({ path }) => ({
-            contents: sourceOf(relative(".", path)),
-            loader: "ts",
-          })),
-      },
-    ),
-  );
-  const bundle = async (): Promise<string> =>
-    (await bundler.rebuild()).outputFiles?.[0]?.text ?? "";
-  const apply = (changes: readonly Change[]): Promise<string> => {
-    for (const change of changes) sources.set(change.file, changed(sourceOf(change.file), change));
-    return bundle();
-  };
-  const correct = await bundle();
-  const bugs: Record<string, BugCode> = {};
-  try {
-    // Without assertions, a property of the checker reports the bug.
-    const shared: Patch[] = [];
-    let unchecked = correct;
-    for (const change of WITHOUT_ASSERTIONS)
-      shared.push(patchOf(unchecked, (unchecked = await apply([change]))));
-    for (const { id, what, changes } of mutants) {
-      const patches = [...shared];
-      let code = unchecked;
-      for (const change of changes) patches.push(patchOf(code, (code = await apply([change]))));
-      for (const { file } of changes) sources.delete(file);
-      bugs[id] = { what, patches, changes: changes.map(linesOf) };
-    }
-  } catch (error) {
-    // A change of the core must not stop the build. The tests of the playground fail instead.
-    process.stderr.write(`The playground lacks some of its bugs: ${messageOf(error)}\n`);
+  // Without assertions, a property of the checker reports the bug.
+  const shared = variantsOf("", WITHOUT_ASSERTIONS);
+  const variants = [...shared, ...mutants.flatMap(({ id, changes }) => variantsOf(id, changes))];
+  // A bundle for each bug would be slow, so each bundle has one variant of every file.
+  const rounds: Variant[][] = [];
+  for (const variant of variants) {
+    const round = rounds.find((each) => each.every(({ file }) => file !== variant.file));
+    if (round === undefined) rounds.push([variant]);
+    else round.push(variant);
   }
-  await bundler.dispose();
+  const [correct = "", ...others] = await Promise.all([[], ...rounds].map(engineWith));
+  const patchOf = (variant: Variant): Patch => {
+    const other = others[rounds.findIndex((round) => round.includes(variant))] ?? "";
+    const [start, end] = rangeOf(variant.file, correct);
+    return trimmed(correct, [start, end, other.slice(...rangeOf(variant.file, other))]);
+  };
+  const bugs: Record<string, BugCode> = {};
+  for (const { id, changes } of mutants) {
+    const own = variants.filter((variant) => variant.id === id);
+    const patches = [...shared, ...own].map(patchOf).toSorted(([a], [b]) => b - a);
+    if (own.length > 0) bugs[id] = { changes: changes.map(linesOf), patches };
+  }
   return { engine: deflateSync(correct).toString("base64url"), bugs };
 }
 
-function patchOf(before: string, after: string): Patch {
-  let [start, end] = [0, 0];
-  const shorter = Math.min(before.length, after.length);
-  while (start < shorter && before[start] === after[start]) start += 1;
-  while (start + end < shorter && before.at(-1 - end) === after.at(-1 - end)) end += 1;
-  return [start, before.length - end, after.slice(start, after.length - end)];
+/** Returns where the code of a module is in a bundle: after the last comment with its path. Earlier ones are for its imports. */
+function rangeOf(file: string, code: string): [start: number, end: number] {
+  const start = code.lastIndexOf(`\n  // ${file}\n`);
+  if (start < 0) throw new RangeError(`the engine of the playground does not contain ${file}`);
+  return [start, start + 1 + code.slice(start + 1).search(/\n {2}\/\/ \S+\.[jt]s\n/)];
+}
+
+/** Removes the characters from both ends of a patch that it does not change. */
+function trimmed(code: string, [start, end, text]: Patch): Patch {
+  const shorter = Math.min(end - start, text.length);
+  let [front, back] = [0, 0];
+  while (front < shorter && code[start + front] === text[front]) front += 1;
+  while (front + back < shorter && code[end - 1 - back] === text.at(-1 - back)) back += 1;
+  return [start + front, end - back, text.slice(front, text.length - back)];
 }
 
 /** Returns the whole lines that a change touches, before and after it. */
@@ -108,20 +129,22 @@ function linesOf(change: Change): BugCode["changes"][number] {
   return { file: change.file, before: before.trim(), after: changed(before, change).trim() };
 }
 
-const [engine, { outputFiles }] = await Promise.all([
+const [engine, script] = await Promise.all([
   buildEngine(),
-  build({ ...optionsFor("main.ts", reportFiles), minify: true }),
+  bundle({ ...optionsFor("main.ts", reportFiles), minify: true }),
 ]);
 const { version } = JSON.parse(read("package.json")) as { readonly version: string };
 const data: PageData = { version, ...engine };
-const script = outputFiles?.[0]?.text ?? "";
+
 // The frame of the time diagram has the same policy as the page.
 const hashes = [script, reportFiles["script.js"] ?? ""].map(
   (code) => `'sha256-${createHash("sha256").update(code).digest("base64")}'`,
 );
 const policy = `default-src 'none'; script-src ${hashes.join(" ")}; worker-src blob:; style-src 'unsafe-inline'; img-src data:`;
+const licences = PACKAGES.map((name) => `${name}\n\n${read(`node_modules/${name}/LICENSE`)}`);
 const parts: Readonly<Record<string, string>> = {
   head: `<meta http-equiv="Content-Security-Policy" content="${policy}"><style>${read(`${PAGE}/style.css`)}</style>`,
+  licences: `<script type="text/plain" id="licences">\n${[read("LICENSE"), ...licences].join("\n")}</script>`,
   scripts: `<script type="application/json" id="data">${JSON.stringify(data).replaceAll("<", "\\u003c")}</script><script>${script}</script>`,
 };
 const html = read(`${PAGE}/index.html`).replaceAll(

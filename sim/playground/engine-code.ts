@@ -8,14 +8,13 @@ import type { PlayEvent } from "./recording.ts";
 export type Patch = readonly [start: number, end: number, text: string];
 
 export interface BugCode {
-  readonly what: string;
   /** The changed lines of the sources, for the visitor. */
   readonly changes: readonly {
     readonly file: string;
     readonly before: string;
     readonly after: string;
   }[];
-  /** The changes of the engine, in the order in which they are applied. */
+  /** The changes of the engine. The last one comes first, so that the positions of the others stay valid. */
   readonly patches: readonly Patch[];
 }
 

@@ -82,14 +82,24 @@ export function record(
 
 /** Returns a function that emits the changes of a node since its last call. */
 function watcher(emit: (event: PlayEvent) => void): (process: SimProcess, timeUs: number) => void {
-  const seen = new WeakMap<object, { text?: string; deadline?: number }>();
+  const seen = new WeakMap<
+    object,
+    { text?: string; deadline?: number; inputMs?: number; timeUs?: number }
+  >();
   const entries = new Set<string>();
   return ({ slot: node, incarnation }, timeUs) => {
     const raft = incarnation?.node?.state;
     if (incarnation === undefined || raft === undefined) return;
     const before = seen.get(incarnation) ?? {};
+    // Only an input changes the state, and each input sets `now`.
+    if (raft.now === before.inputMs && timeUs !== before.timeUs) return;
     const state = stateOf(raft);
-    const now = { text: JSON.stringify(state), deadline: raft.electionDeadline };
+    const now = {
+      text: JSON.stringify(state),
+      deadline: raft.electionDeadline,
+      inputMs: raft.now,
+      timeUs,
+    };
     seen.set(incarnation, now);
     if (now.deadline !== before.deadline) {
       const untilUs = timeUs + 1000 * (now.deadline - incarnation.clock.now());

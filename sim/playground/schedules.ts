@@ -12,6 +12,7 @@ import type { PlayEvent } from "./recording.ts";
 export const MAX_DURATION_MS = 60_000;
 const MAX_FAULTS = 200;
 const MAX_OPERATIONS = 500;
+const MAX_BURST = 2000;
 /** Maximum size of a command and of a segment of the log. */
 const MAX_BYTES = 2 ** 21;
 /** Duration of a fault that lasts until the visitor ends it. */
@@ -63,13 +64,21 @@ export function calmSchedule(nodes: number): Schedule {
   };
 }
 
-/** Returns the run of a seed without its liveness phase. It ends early if it would leave no room for the visitor's calls. */
+/** Returns the run of a seed without its liveness phase. It ends early if it would leave no room for the visitor's clicks. */
 export function scheduleOfSeed(seed: number): Schedule {
   const whole = generate(seed, { profile: "raft" });
-  const times = whole.operations.map(({ atMs }) => atMs).toSorted((a, b) => a - b);
-  const durationMs = Math.min(whole.durationMs, times[MAX_OPERATIONS - 100] ?? Infinity);
+
+  const durationMs = Math.min(
+    whole.durationMs,
+    limitOf(
+      whole.operations.map(({ atMs }) => atMs),
+      0.8 * MAX_OPERATIONS,
+    ),
+    limitOf(whole.faults.map(startOf), 0.8 * MAX_FAULTS),
+  );
   const operations = whole.operations.filter(({ atMs }) => atMs < durationMs);
-  return { ...whole, liveness: false, durationMs, operations };
+  const faults = whole.faults.filter((fault) => startOf(fault) < durationMs);
+  return { ...whole, liveness: false, durationMs, operations, faults };
 }
 
 /** Returns why the playground does not run a value, or `undefined` if it is a schedule within the limits. */
@@ -82,6 +91,8 @@ export function refusalOf(found: unknown): string | undefined {
     return `a run lasts at most ${MAX_DURATION_MS / 1000} simulated seconds`;
   if (faults.length > MAX_FAULTS) return `a run has at most ${MAX_FAULTS} faults`;
   if (operations.length > MAX_OPERATIONS) return `a run has at most ${MAX_OPERATIONS} calls`;
+  if (faults.some((fault) => burstOf(fault) > MAX_BURST))
+    return `a fault makes at most ${MAX_BURST} calls at once`;
   const sizes = [disk.segmentBytes, ...operations.map(({ bytes = 0 }) => bytes)];
   if (sizes.every((bytes) => bytes <= MAX_BYTES)) return undefined;
   return `commands and segments have at most ${MAX_BYTES} bytes`;
@@ -159,12 +170,27 @@ export function previewOf(schedule: Schedule, click: Click, atMs: number): PlayE
 /** Returns the part of a fault before `atMs`. Its end is a later action, too: the fault ends now or lasts forever. */
 function pastOf(fault: Fault, atMs: number, isEnded: boolean): Fault[] {
   const { when, action } = fault;
-  if ((when.type === "at" ? when.atMs : when.fromMs) >= atMs) return [];
+  if (startOf(fault) >= atMs) return [];
   if (when.type === "on")
     return [{ ...fault, when: { ...when, untilMs: Math.min(when.untilMs, atMs) } }];
   const key = durationKey(action);
   if (key === undefined || when.atMs + Number(Reflect.get(action, key)) < atMs) return [fault];
   return [{ ...fault, action: { ...action, [key]: isEnded ? atMs - when.atMs : FOREVER_MS } }];
+}
+
+/** Returns a time before which at most `count` of these times lie. */
+function limitOf(timesMs: readonly number[], count: number): number {
+  return timesMs.toSorted((a, b) => a - b)[count] ?? Infinity;
+}
+
+function startOf({ when }: Fault): number {
+  return when.type === "at" ? when.atMs : when.fromMs;
+}
+
+/** Returns the number of calls that a fault makes in one step. */
+function burstOf({ action }: Fault): number {
+  if (action.type === "propose") return Math.max(1, action.count) * (action.senders ?? 1);
+  return action.type === "change-members" ? action.times : 0;
 }
 
 function durationKey(action: Action): "forMs" | "downMs" | undefined {

@@ -16,7 +16,8 @@ export function writeName(id: number): string {
 /** Describes a fault without its duration, because the visitor decides when it ends. */
 export function beginText(action: Action, nodes: readonly number[]): string {
   const name = idOf(nodes[0] ?? 0);
-  if (action.type === "pause") return `${name} is paused`;
+  if (action.type === "pause") return `${name} is frozen`;
+  if (action.type === "cut") return `${name} → ${idOf(nodes[1] ?? 0)} is cut`;
   if (action.type === "disk-stall") return `the disk of ${name} stalls`;
   if (action.type === "clock-jump" && action.byMs === TIME_OUT_MS)
     return `the election timer of ${name} is made to run out`;
@@ -29,7 +30,7 @@ export function endText(action: Action, nodes: readonly number[]): string {
   if (action.type === "pause") return `${name} continues`;
   if (action.type === "isolate") return `${name} is connected again`;
   if (action.type === "partition") return "the partition heals";
-  if (action.type === "cut") return `the link from ${name} to ${idOf(nodes[1] ?? 0)} heals`;
+  if (action.type === "cut") return `${name} → ${idOf(nodes[1] ?? 0)} heals`;
   return `no longer: ${beginText(action, nodes)}`;
 }
 

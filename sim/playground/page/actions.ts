@@ -25,8 +25,9 @@ function toggle(
   return faults.length === 0 ? undefined : { type: "end", faults };
 }
 
+const cut = (from: number, to: number): Action => ({ type: "cut", from, to, forMs });
+
 export function linkClick(player: Player, a: number, b: number): Click | undefined {
-  const cut = (from: number, to: number): Action => ({ type: "cut", from, to, forMs });
   return toggle(player, player.picture.cutsOf(a, b), cut(a, b), cut(b, a));
 }
 
@@ -56,9 +57,9 @@ function offersFor(player: Player, target: number): Offer[] {
       isUp,
     ),
     fault(
-      "Pause",
+      "Freeze",
       "Resume",
-      "A paused process keeps its memory, and its messages wait",
+      "A frozen process keeps its memory, and its messages wait",
       { type: "pause", target, forMs },
       isUp,
     ),
@@ -75,7 +76,7 @@ function offersFor(player: Player, target: number): Offer[] {
       factor: 15,
       forMs,
     }),
-    fault("Stall disk", "Free disk", "A stalled disk completes no write", {
+    fault("Stall disk", "Unstall", "A stalled disk completes no write", {
       type: "disk-stall",
       target,
       forMs,

@@ -22,6 +22,9 @@ interface Card {
 const FREE_PLAY =
   "Click a node, then send it a write or crash it. Click a link to cut it. You can drag the time back and act differently: that drops your later actions.";
 
+const RANDOM =
+  "The simulator tests quorate with runs like this one: a seed chooses the nodes, the calls and the faults. Its links are fast, so choose “1000× slower” to see the messages.";
+
 /** Returns a function that shows the card. */
 export function cardView(player: Player, { bugs }: PageData): () => void {
   let card = cardOf(player);
@@ -52,12 +55,14 @@ export function cardView(player: Player, { bugs }: PageData): () => void {
 }
 
 function cardOf(player: Player): Card {
-  const { lesson, bug, isBugOn } = player.scene;
+  const { lesson, bug, isBugOn, seed } = player.scene;
   const playing: Choice = player.isPlaying
     ? ["Pause", () => player.pause()]
     : ["Play", () => player.play()];
   if (lesson !== undefined && player.isScripted) return stepCard(player, lesson);
   const source = lesson ?? bug;
+  if (seed !== undefined)
+    return { kicker: `Seed ${seed}`, title: "Random faults", text: RANDOM, next: playing };
   if (source === undefined)
     return { kicker: "Free play", title: "Try to break it", text: FREE_PLAY, next: playing };
   const kicker = bug === undefined ? "Your own run" : `Known bug ${bug.id}`;

@@ -22,9 +22,9 @@ interface Point {
   readonly y: number;
 }
 
-/** Returns the colour of a term. */
+/** Returns the colour of a term. The time diagram has the same hues. */
 export function colourOf(term: number): string {
-  return term === 0 ? "var(--dim)" : `var(--term-${term % 6})`;
+  return term === 0 ? "var(--dim)" : `var(--term-${term % 8})`;
 }
 
 /** Describes the role of a node in a few words. */
@@ -34,7 +34,7 @@ function roleText(picture: Picture, slot: number): string {
   const { role, votes, voters, lastIndex } = node.state;
   if (role.endsWith("candidate") && votes > 0) return `${role}, ${plural(votes, "vote")}`;
   if (role !== "follower" || voters.includes(idOf(slot))) return role;
-  return lastIndex === 0 ? "not a member yet" : "learner";
+  return lastIndex === 0 ? "not a member" : "learner";
 }
 
 export class ClusterView {
@@ -147,9 +147,10 @@ export class ClusterView {
       if (node === undefined) return;
       const { state, isUp } = node;
       const operation = recentCall(node, picture.timeUs);
+      const isFrozen = picture.faultsOn(slot, "pause").length > 0;
       const isBlamed = picture.violation?.node === slot;
       set(group, {
-        class: `node ${isUp ? state.role : "down"}${isBlamed ? " blamed" : ""}`,
+        class: `node ${isUp ? state.role : "down"}${isBlamed ? " blamed" : ""}${isFrozen ? " frozen" : ""}`,
         style: `--c:${colourOf(state.term)}`,
         "aria-pressed": String(slot === chosen),
         "aria-label": `${idOf(slot)}: ${roleText(picture, slot)}, term ${state.term}`,
@@ -215,7 +216,7 @@ function recentCall({ call }: NodePicture, nowUs: number) {
 
 function detailText(picture: Picture, slot: number): string {
   const faults = {
-    pause: "paused",
+    pause: "frozen",
     "disk-stall": "disk stalls",
     "disk-slow": "slow disk",
   } as const;

@@ -14,7 +14,7 @@ import { cardView } from "./card.ts";
 import { ClusterView, reducedMotion } from "./cluster.ts";
 import { Engine } from "./engine.ts";
 import { showEvents, showLogs, showTimeline, showVerdict } from "./panels.ts";
-import { Player } from "./player.ts";
+import { Player, SETTLED_MS } from "./player.ts";
 import type { Scene } from "./player.ts";
 
 const FILE = "schedule.json";
@@ -120,12 +120,9 @@ async function openAddress(): Promise<void> {
     return open({ schedule: bug.schedule, bug, isBugOn: true });
   try {
     if (seed !== undefined || /^free(?:=3)?$/.test(fragment)) {
-      open({
-        schedule:
-          seed === undefined
-            ? calmSchedule(fragment === "free" ? 5 : 3)
-            : scheduleOfSeed(Number(seed)),
-      });
+      if (seed === undefined)
+        open({ schedule: calmSchedule(fragment === "free" ? 5 : 3) }, 1000 * SETTLED_MS);
+      else open({ schedule: scheduleOfSeed(Number(seed)), seed: Number(seed) });
       return reducedMotion.matches ? undefined : player.play();
     }
     const { version, timeUs, schedule, bug: id } = await sharedIn(fragment);
@@ -195,8 +192,6 @@ function showDiagram(): void {
   });
 }
 
-const togglePlay = (): void => (player.isPlaying ? player.pause() : player.play());
-
 select("#lessons").append(
   ...LESSONS.map(({ id, title }, at) => new Option(`${at + 1}. ${title}`, id)),
 );
@@ -219,7 +214,7 @@ for (const name of ["preVote", "checkQuorum"])
     });
   });
 on("#bug-on", "change", () => player.change({ isBugOn: input("#bug-on").checked }));
-on("#play", "click", togglePlay);
+on("#play", "click", () => (player.isPlaying ? player.pause() : player.play()));
 on("#step-back", "click", () => player.step(-1));
 on("#step", "click", () => player.step(1));
 on("#time", "input", () => player.seek(1000 * input("#time").valueAsNumber));
@@ -228,10 +223,12 @@ on("#share", "click", share);
 on("#save", "click", save);
 on("#diagram", "click", showDiagram);
 on("#notice button", "click", () => tell(""));
-addEventListener("keydown", (event) => {
-  if (event.key !== " " || event.target !== document.body) return;
-  event.preventDefault();
-  togglePlay();
+addEventListener("keydown", ({ key, target, altKey, metaKey }) => {
+  const isField = target instanceof HTMLInputElement || target instanceof HTMLSelectElement;
+  if (isField || altKey || metaKey || player.scene.lesson === undefined || !player.isScripted)
+    return;
+  if (key === "ArrowRight") find("#next").click();
+  if (key === "ArrowLeft") find("#back").click();
 });
 addEventListener("resize", redraw);
 addEventListener("hashchange", () => void openAddress());

@@ -18,7 +18,7 @@ export function fill(selector: string, key: unknown, children: () => (Node | str
   keys.set(element, text);
 }
 
-export function timeText(timeUs: number): string {
+function timeText(timeUs: number): string {
   return `${(timeUs / 1e6).toFixed(3)} s`;
 }
 

@@ -23,13 +23,15 @@ const REACTION_US = 100;
 const APPROACH_MS = 1500;
 
 /** A calm cluster has a leader by this time. */
-const SETTLED_MS = 600;
+export const SETTLED_MS = 600;
 
 export interface Scene {
   readonly schedule: Schedule;
   readonly lesson?: Lesson | undefined;
   readonly bug?: Bug | undefined;
   readonly isBugOn?: boolean;
+  /** The seed that has generated the schedule. */
+  readonly seed?: number;
 }
 
 export class Player {

@@ -17,6 +17,7 @@ const picture = by("picture"),
   tip = by("tip");
 const TERMS = [
   "#8492a6",
+  "#6b5bd2",
   "#2f6fd0",
   "#e07b16",
   "#1c9a6c",
@@ -24,7 +25,6 @@ const TERMS = [
   "#c7a008",
   "#17a2b8",
   "#d6567f",
-  "#6b5bd2",
 ];
 /** @type {Record<string, string>} */
 const KINDS = {

@@ -18,7 +18,7 @@ import type { Action } from "../../../sim/schedule/action.ts";
 import type { Schedule } from "../../../sim/schedule/schedule.ts";
 import { version } from "../../../src/raft/util/version.ts";
 import { CHROMIUM_OPTIONS } from "../../support/chromium.ts";
-import { brokenBy, drawn, hashIn, pastOf, press, traceOf, visit } from "./support.ts";
+import { brokenBy, drawn, hashIn, PAGE, pastOf, press, traceOf, visit } from "./support.ts";
 
 let browser: Browser;
 beforeAll(async () => {
@@ -56,10 +56,11 @@ test("each kind of click leaves the past unchanged, and a link and a saved sched
     "Slow disk",
     "Fast disk",
     "Stall disk",
-    "Free disk",
+    "Write",
+    "Unstall",
     `Cut ${link}`,
     `Heal ${link}`,
-    "Pause",
+    "Freeze",
     "Resume",
     "Isolate",
     "Reconnect",
@@ -68,12 +69,12 @@ test("each kind of click leaves the past unchanged, and a link and a saved sched
     "Time out",
     "Make leader",
   ];
-  await page.getByRole("button", { name: /^n2:/ }).click();
 
   for (const [at, name] of clicks.entries()) {
     const timeMs = 600 + 150 * at;
     const before = await traceOf(schedule);
     await page.getByLabel("Time", { exact: true }).fill(String(timeMs));
+    if (name === "Time out") await page.getByRole("button", { name: /^n2:/ }).click();
     await drawn(page);
     await press(page, name);
     const hash = await hashIn(page);
@@ -97,7 +98,7 @@ test("each kind of click leaves the past unchanged, and a link and a saved sched
   expect(JSON.parse(readFileSync(file, "utf8"))).toEqual(schedule);
   const main = fileURLToPath(new URL("../../../dist/sim/main.js", import.meta.url));
   expect(
-    (await promisify(execFile)(process.execPath, [main, "--schedule", file])).stdout,
+    (await promisify(execFile)(process.execPath, [main, "--json", "--schedule", file])).stdout,
   ).toContain(hash);
 });
 
@@ -155,7 +156,9 @@ test("a run plays by itself, and grows when the player reaches its end", async (
   await page.locator("#clock", { hasText: /^[5-9]\./ }).waitFor();
   await page.locator("#play").click();
   await press(page, "Time diagram");
-  await page.frameLocator("iframe").getByText("leads term 2").waitFor();
+  expect(await page.frameLocator("iframe").locator("#picture .name").first().textContent()).toBe(
+    "n1",
+  );
 });
 
 test("the page works with the keyboard alone, at 400 px and with reduced motion", async () => {
@@ -170,7 +173,7 @@ test("the page works with the keyboard alone, at 400 px and with reduced motion"
     await page.keyboard.press(key);
     await hashIn(page);
   };
-  expect(await page.innerText("#clock")).toBe("0.000 s");
+  expect(await page.innerText("#clock")).toBe("0.600 s");
 
   await use(/^Time$/, "PageUp");
   await use(/^Next event$/);
@@ -178,7 +181,7 @@ test("the page works with the keyboard alone, at 400 px and with reduced motion"
   await use(/^Cut the link between n1 and n3$/);
   await use(/^Crash$/);
 
-  expect(await page.innerText("#faults")).toMatch(/from n1 to n3 are lost[^]*n2 is down/);
+  expect(await page.innerText("#faults")).toMatch(/n1 → n3 is cut[^]*n2 is down/);
   expect(await page.evaluate("document.activeElement.textContent")).toBe("Restart");
   expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(400);
 });
@@ -205,7 +208,7 @@ test.each([
     async () => `v=${HTML}&${await linkTo(calmSchedule(3))}`,
     "may differ",
   ],
-  ["has endless work", () => withAction({ type: "propose", target: 0, count: 1e12 }), "was ended"],
+  ["has endless work", () => withAction({ type: "propose", target: 0, count: 1e12 }), "at once"],
   [
     "has a malformed fault",
     () => withAction({ type: "filter", from: 0, messages: HTML, forMs: 9 }),
@@ -222,3 +225,21 @@ test.each([
   await press(page, "Crash");
   expect(await page.innerText("#faults")).toContain("n1 is down");
 });
+
+test(
+  "a run with too many events is ended, and the page stays usable",
+  { timeout: 300_000 },
+  async () => {
+    const calm = calmSchedule(3);
+    const page = await visit(browser, "free=3");
+
+    await page.goto(
+      `${PAGE.href}#${await linkTo({ ...calm, raft: { heartbeatIntervalMs: 0.01 } })}`,
+    );
+
+    await page
+      .locator("#notice", { hasText: "more than 500000 events" })
+      .waitFor({ timeout: 280_000 });
+    expect(await hashIn(page)).toBe((await runProfile(calmSchedule(5))).hash);
+  },
+);

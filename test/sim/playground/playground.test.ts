@@ -39,6 +39,11 @@ import type { Schedule } from "../../../sim/schedule/schedule.ts";
 import { quorate, temporaryFolder } from "../../cli/support.ts";
 import { brokenBy, PAGE, pastOf, traceOf } from "./support.ts";
 
+const short = (schedule: Schedule): Schedule => ({ ...schedule, durationMs: 1000 });
+
+const linkTo = (value: unknown): string =>
+  `run=${deflateSync(JSON.stringify(value)).toString("base64url")}`;
+
 describe("the lessons", () => {
   test.each(LESSONS)("the lesson $id shows what each of its steps says", async (lesson) => {
     const { events, violation } = await traceOf(lesson.schedule);
@@ -99,7 +104,6 @@ describe("the picture", () => {
 });
 
 describe("a click", () => {
-  const short = (schedule: Schedule): Schedule => ({ ...schedule, durationMs: 1000 });
   const clicks: Readonly<Record<string, Click>> = {
     crash: crash(n1),
     pause: begin({ type: "pause", target: n1, forMs }),
@@ -179,8 +183,6 @@ describe("a click", () => {
 
 describe("a link", () => {
   const calm = calmSchedule(3);
-  const linkTo = (value: unknown): string =>
-    `run=${deflateSync(JSON.stringify(value)).toString("base64url")}`;
   const many = (click: Click, count: number) =>
     script(calm, Object.fromEntries(Array.from({ length: count }, (_, at) => [at, click])));
 
@@ -212,9 +214,15 @@ describe("the built page", () => {
   const html = readFileSync(PAGE, "utf8");
   const data = JSON.parse(/id="data">(.*?)<\/script>/.exec(html)?.[1] ?? "") as PageData;
 
+  /** The listeners of the last worker, by the names of their events. */
+  const listeners = new Map<string, (event: unknown) => void>();
+
   /** Runs the script of the worker in this thread, with the few globals of a worker that it uses. */
-  async function runInPage(schedule: Schedule, bug?: string): Promise<RunPart> {
-    const listeners = new Map<string, (event: unknown) => void>();
+  async function runInPage(
+    schedule: Schedule,
+    bug?: string,
+    onRunning?: () => void,
+  ): Promise<RunPart> {
     class Channel {
       port1 = {
         addEventListener: (_: string, run: () => void) => listeners.set("turn", run),
@@ -228,6 +236,7 @@ describe("the built page", () => {
       const events: RunPart["events"][] = [];
       const onPart = (part: RunPart): void => {
         events.push(part.events);
+        onRunning?.();
         if ((part.hash ?? part.problem) !== undefined) resolve({ ...part, events: events.flat() });
       };
       worker(listeners.set.bind(listeners), onPart, { MessageChannel: Channel });
@@ -239,6 +248,14 @@ describe("the built page", () => {
     const schedule = { ...scheduleOfSeed(2), durationMs: 3000 };
 
     expect((await runInPage(schedule)).hash).toBe((await runProfile(schedule)).hash);
+  });
+
+  test("an unhandled rejection in the worker violates S27", async () => {
+    const { events } = await runInPage(calmSchedule(5), undefined, () =>
+      listeners.get("unhandledrejection")?.({ reason: "lost" }),
+    );
+
+    expect(events.find((event) => event.type === "violation")?.violation.property).toBe("S27");
   });
 
   test.each(BUGS)(
@@ -263,5 +280,8 @@ describe("the built page", () => {
 
     expect(readFileSync(file, "utf8")).toBe(html);
     expect(Buffer.byteLength(html)).toBeLessThanOrEqual(800_000);
+    expect((await quorate("playground", "--out", join(file, "x"))).stderr).toContain(
+      "cannot be written",
+    );
   });
 });

@@ -3,6 +3,8 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Command } from "commander";
+import { messageOf } from "../../../raft/errors.ts";
+import { UsageError } from "../failures.ts";
 import { print } from "../terminal.ts";
 
 export function playground(command: Command): void {
@@ -14,7 +16,10 @@ crash nodes, cut links, take a lesson on Raft, or see the simulator catch a know
     .option("--out <FILE>", "the file to write or replace", "quorate-playground.html")
     .action(async ({ out }) => {
       const manifest = import.meta.resolve("quorate/package.json");
-      await writeFile(out, await readFile(new URL("dist/bundles/playground.html", manifest)));
+      const page = await readFile(new URL("dist/bundles/playground.html", manifest));
+      await writeFile(out, page).catch((error: unknown) => {
+        throw new UsageError(`--out ${out} cannot be written: ${messageOf(error)}`);
+      });
       print(resolve(out));
     });
 }
