@@ -35,9 +35,11 @@ export interface Service {
   readonly bars: readonly ServiceBar[];
 }
 
+type Result = Pick<Outcome, "schedule" | "violation" | "simulatedMs">;
+
 /** Returns the HTML page. */
 export function reportHtml(
-  outcome: Outcome,
+  outcome: Result,
   events: readonly TraceEvent[],
   run: RunName,
   service?: Service,
@@ -58,7 +60,7 @@ export function reportHtml(
 }
 
 function reportData(
-  { schedule, violation, simulatedMs }: Outcome,
+  { schedule, violation, simulatedMs }: Result,
   events: readonly TraceEvent[],
   { name, command }: RunName,
 ): ReportData {

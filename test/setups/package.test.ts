@@ -13,7 +13,7 @@ import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
 const MAX_FILES = 450;
-const MAX_BYTES = 5_000_000;
+const MAX_BYTES = 5_500_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
@@ -104,6 +104,7 @@ describe("the packed files", () => {
       "dist/bundles/sim/main.js",
       "dist/bundles/bench/main.js",
       "bench/etcd/load/main.go",
+      "dist/bundles/playground.html",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
     expect(needed.filter((path) => !isPacked(join(path)))).toEqual([]);
