@@ -26,7 +26,7 @@ interface Failure {
 /** These methods return an object with further methods. */
 const HANDLES = ["lock", "semaphore", "election", "queue", "topic", "table", "channel", "use"];
 
-const READS = /(^|\.)(get|range|list\w*|status|cache|service|result|look|scan|waitFor\w+)$/;
+const READS = /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|waitFor\w+)$/;
 const WITH_LEASE = /^(lock\.|semaphore\.|election\.|register|grantLease|(table\.)?put)/;
 const ADDS_JOBS = /enqueue|publish|transaction|^use\./;
 const IN_PARTS = /enqueueMany|deletePrefix/;
@@ -110,7 +110,9 @@ function withChecks<Target extends object>(
       if (prefix === "" && HANDLES.includes(name))
         return withChecks(result as object, `${name}.`, options, clock, check);
       if (!(result instanceof Promise)) return result;
-      return result.catch((error: unknown) => {
+      const withMethods = (handle: unknown): unknown =>
+        name === "cache" ? withChecks(handle as object, "cache.", {}, clock, check) : handle;
+      return result.then(withMethods, (error: unknown) => {
         check(prefix + name, error, clock.now() - startedAt, options);
         throw error;
       });

@@ -1,5 +1,6 @@
 /** The part of the model of queues that decides which job starts next, and when. */
 
+import { crc32 } from "node:zlib";
 import { PRIORITIES } from "../../src/store/protocol/job-operations.ts";
 import type { JobPriority } from "../../src/store/protocol/job-operations.ts";
 import type { QueueSettings } from "../../src/store/protocol/jobs.ts";
@@ -81,4 +82,14 @@ export function dueOf(
   { time }: { readonly time: number },
 ): { readonly dueAt: number; readonly at: number | undefined } {
   return { dueAt: delayMs === 0 ? time : time + delayMs + 1, at };
+}
+
+/** Returns the time until the next attempt: from half of the back-off up to all of it, by the checksum of `seed`. */
+export function retryDelay(
+  { baseMs, maxMs }: Readonly<Record<"baseMs" | "maxMs", number>>,
+  attempt: number,
+  seed: string,
+): number {
+  const half = Math.min(baseMs * 2 ** Math.min(attempt - 1, 100), maxMs) / 2;
+  return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }

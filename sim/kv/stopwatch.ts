@@ -305,7 +305,7 @@ async function repair(lab: Lab): Promise<number> {
   return lab.now - startedAt;
 }
 
-/** While one disk is full, the cluster refuses new data, but deletes and reads. */
+/** While one disk is full, the cluster refuses new data, but deletes and reads, also for a new client. */
 async function fill(lab: Lab): Promise<number> {
   const [{ db }, key] = [await lab.client(), lab.name()];
   const { device } = lab.followers[0].disk;
@@ -317,7 +317,8 @@ async function fill(lab: Lab): Promise<number> {
   };
   device.level = "full";
   const refusedMs = await lab.time(putUntil(true));
-  await db.delete(key);
+  const { db: newcomer } = await lab.client(lab.leader);
+  await newcomer.delete(key);
   await db.get(key);
   device.level = "ok";
   return Math.max(refusedMs, await lab.time(putUntil(false)));

@@ -77,9 +77,10 @@ function withTours(schedule: Schedule): Schedule {
   if (rng.chance(500_000)) return schedule;
   const reads = schedule.operations.filter(({ type }) => type === "get");
   const chosen = rng.shuffled(reads).slice(0, 8);
+  const first = rng.below(100);
   const operations = schedule.operations.map((operation): PlannedOperation => {
-    const key = chosen.indexOf(operation);
-    return key === -1 ? operation : { ...operation, type: "tour", key };
+    const at = chosen.indexOf(operation);
+    return at === -1 ? operation : { ...operation, type: "tour", key: first + at };
   });
   return { ...schedule, operations };
 }

@@ -3,11 +3,54 @@
 import { onAbort, pause } from "../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../../src/store/client/jobs/queue.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
+import type { SagaStep } from "../../../src/store/client/jobs/saga.ts";
 import type { JobState } from "../../../src/store/protocol/jobs.ts";
 import { defineQueue } from "../../../src/store/protocol/new-jobs.ts";
 import { withoutFrames } from "../process.ts";
 import { AMOUNT, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
+
+export const settings: Tour = async ({ store }, name) => {
+  const queue = store.queue(name);
+  const given = {
+    maxAttempts: 7,
+    backoff: { baseMs: 30, maxMs: 70 },
+    maxRunning: 4,
+    maxWaiting: 11,
+    maxDeadLetters: 12,
+    maxTotalDeadLetters: 13,
+    rateLimit: { max: 3, perMs: 900 },
+    attemptTimeoutMs: 800,
+    keep: { jobs: 14, bytes: 15_000, ageMs: MONTH_MS },
+  };
+  const names = Object.keys(given) as (keyof typeof given)[];
+  const read = async (): Promise<object> => {
+    const listed = (await store.listQueues()).find((each) => each.name === name);
+    return Object.fromEntries(names.map((each) => [each, listed?.[each]]));
+  };
+  await queue.configure({});
+  const defaults = await read();
+  await queue.configure(given);
+  await queue.configure({ backoff: { baseMs: 30 }, keep: {} });
+  expect("the settings of a queue", await read(), given);
+  await queue.configure(Object.fromEntries(names.map((each) => [each, null])));
+  expect("the settings after null", await read(), defaults);
+
+  const times = {
+    cron: "30 2 29 2 *",
+    timeZone: "Europe/Berlin",
+    overlap: "allow",
+    catchUpMs: 5,
+  } as const;
+  await store.schedule(name, { ...times, queue: name, data: 1 });
+  const { cron, timeZone, overlap, catchUpMs } =
+    (await store.listSchedules()).find((each) => each.name === name) ?? {};
+  expect("a schedule", { cron, timeZone, overlap, catchUpMs }, times);
+  await queue.remove();
+  const left = (await store.listSchedules()).filter((each) => each.name === name);
+  expect("the schedules of a removed queue", left, []);
+};
 
 /** Without a worker, only the calls change the jobs. */
 export const waitingJobs: Tour = async ({ store, clock }, name) => {
@@ -107,6 +150,41 @@ export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
   for (const [job, own] of keys) expect(`the number of idempotency keys of ${job}`, own.size, 1);
   const all = new Set([...keys.values()].flatMap((own) => [...own]));
   expect("the number of all idempotency keys", all.size, keys.size);
+};
+
+/** One saga is done, and another one is undone. */
+export const sagas: Tour = async ({ store }, name, signal) => {
+  const queue = store.queue<boolean>(name);
+  /** The steps that have used each idempotency key. */
+  const users = new Map<string, Set<string>>();
+  const seen = new Set<string>();
+  const stepOf = (step: string, fails: boolean): SagaStep<boolean> => {
+    const use = (key: string, id: string): unknown =>
+      users.set(key, new Set(users.get(key)).add(id));
+    return {
+      name: step,
+      run(isDoomed, { id, idempotencyKey, results, fail }) {
+        use(idempotencyKey, id);
+        seen.add(`${step} after ${JSON.stringify(results)}`);
+        return fails && isDoomed ? fail("the step fails") : step.length;
+      },
+      undo: (_, { id, idempotencyKey }) => use(idempotencyKey, id),
+    };
+  };
+  await queue.configure({ maxAttempts: 50, backoff: { baseMs: 10, maxMs: 50 } });
+  const handler = withoutFrames(saga([stepOf("one", false), stepOf("other", true)]));
+  queue.work(handler, { signal, graceMs: 0 }).catch(() => undefined);
+  await queue.enqueueMany([
+    { id: "a", data: false },
+    { id: "b", data: true },
+  ]);
+  await queue.result("a", { signal });
+  await failureOf("an undone saga", queue.result("b", { signal }), "RAFT_JOB_FAILED");
+  const { finished, undone } = await queue.status();
+  expect("the numbers of finished and undone sagas", [finished, undone], [1, 1]);
+  expect("the results for the steps", [...seen], ["one after {}", 'other after {"one":3}']);
+  const ids = [...users.values()].map((each) => [...each].join()).toSorted();
+  expect("the steps of each idempotency key", ids, ["a/one", "a/other", "b/one", "b/other"]);
 };
 
 /** Two clients run the same cron job. */

@@ -104,6 +104,27 @@ export const leases: Tour = async ({ store, rng }, name, signal) => {
   expect("the role of the leader", (await store.waitForLeader()).role, "leader");
 };
 
+export const elections: Tour = async ({ store }, name, signal) => {
+  const election = store.election(name, { value: { name } });
+  const leaders = election.watch({ signal })[Symbol.asyncIterator]();
+  const expectNext = async (subject: string, leader: unknown): Promise<void> =>
+    expect(subject, await leaders.next(), { value: leader, done: false });
+  await expectNext("the leader of a new election", undefined);
+  const watch = store.watch({ key: `${name}.key`, state: false, signal });
+  await store.put(`${name}.key`, 1);
+  expect("the state of a watch without keys", (await itemsOf(watch, 1))[0]?.changes, []);
+  let hasLost = false;
+  await election.run(
+    async (leader) => {
+      const { value } = await leaders.next();
+      hasLost ||= leader.signal.aborted;
+      if (!hasLost) expect("the leader", value, { name });
+    },
+    { signal },
+  );
+  if (!hasLost) await expectNext("the leader after the election", undefined);
+};
+
 export const channels: Tour = async ({ store, kv }, name, signal) => {
   const events = await store.channel<number>(name).subscribe({ signal });
   const channel = kv.channel<number>(name);

@@ -6,19 +6,33 @@
 import { Scope } from "../../../src/raft/util/scope.ts";
 import { broken, says } from "../process.ts";
 import type { Process, Step } from "../process.ts";
-import { cronJobs, runningJobs, waitingJobs } from "./jobs.ts";
-import { channels, leases, ranges, values } from "./keys.ts";
+import { impatience } from "./impatience.ts";
+import { cronJobs, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
+import { channels, elections, leases, ranges, values } from "./keys.ts";
 import { machines } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
 
-const TOURS = { values, ranges, leases, channels, machines, waitingJobs, runningJobs, cronJobs };
+const TOURS = Object.entries({
+  values,
+  ranges,
+  leases,
+  elections,
+  channels,
+  machines,
+  settings,
+  waitingJobs,
+  runningJobs,
+  sagas,
+  cronJobs,
+  impatience,
+});
 
 /** Time in milliseconds after which a tour stops waiting for events. */
 const MAX_TOUR_MS = 15_000;
 
 export async function* tour(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, number, variant } = process;
-  const [subject, run] = Object.entries(TOURS)[variant] ?? ["values", values];
+  const [subject, run] = TOURS[variant % TOURS.length] ?? ["values", values];
   const name = `_tour${number}`;
   // Only format version 2 has this command.
   await store.expire(name, 1);
