@@ -127,20 +127,29 @@ export class ClientLeases {
     }
   }
 
-  /** Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. */
+  /**
+   * Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. If the scope has no time limit, that
+   * of the client counts.
+   */
   async own(scope: Scope): Promise<ClientLease> {
+    if (this.#own?.isReusable() === true) return this.#own;
     const { clock, timeoutMs } = this.settings;
-    const deadline = scope.timeoutMs === undefined ? clock.now() + timeoutMs : Infinity;
-    for (;;) {
-      if (this.#own?.isReusable() === true) return this.#own;
-      this.#opening ??= this.#open();
-      try {
-        return await scope.race(this.#opening);
-      } catch (error) {
-        // An earlier call may have started the request. Then this call can still have time.
-        const hasTime = clock.now() < deadline && !scope.hasEnded;
-        if (!hasTime || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
+    const deadline = clock.now() + timeoutMs;
+    const limit = new Scope(clock, scope);
+    try {
+      for (;;) {
+        try {
+          return await limit.race((this.#opening ??= this.#open()));
+        } catch (error) {
+          // An earlier call may have started the request. Then this call can still have time.
+          if (limit.hasEnded || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
+          if (scope.timeoutMs !== undefined) continue;
+          if (clock.now() >= deadline) throw error;
+          limit.endAfter(deadline - clock.now(), () => error);
+        }
       }
+    } finally {
+      limit.dispose();
     }
   }
 

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import type { HeldLock } from "../../../src/store/client/locks.ts";
+import { codeOf } from "../../../src/raft/errors.ts";
 import { onAbort } from "../../../src/raft/util/scope.ts";
 import { FakeMembers, TestClient } from "../support/fake-members.ts";
 import type { CallName, Fate } from "../support/fake-members.ts";
@@ -114,6 +115,27 @@ test("an acquire does not time out together with an earlier one that has asked f
 
   expect(await first).toMatchObject({ code: "RAFT_TIMEOUT" });
   expect(tokenOf(second)).toBeGreaterThan(0);
+});
+
+test("an acquire that shares the request for the lease still ends after its own time limit", async () => {
+  const setup = start();
+  give(setup, "grant-lease", "lost");
+  const codes: unknown[] = [];
+  const acquire = (name: string): void =>
+    void setup.a
+      .lock(name)
+      .acquire()
+      .catch((error: unknown) => codes.push(codeOf(error)));
+  acquire("first");
+  await setup.clock.advance(1000);
+  acquire("second");
+  give(setup, "grant-lease", "lost");
+
+  await setup.clock.advance(9999);
+  expect(codes).toEqual(["RAFT_TIMEOUT"]);
+  await setup.clock.advance(2);
+
+  expect(codes).toEqual(["RAFT_TIMEOUT", "RAFT_TIMEOUT"]);
 });
 
 test("store rule 20: the release of a failed acquire is repeated until the members answer", async () => {
