@@ -1,6 +1,8 @@
 /** The large limits of the store that are no options, together with those of the library. The simulator shrinks them. */
 
 import { BOUNDS } from "../../raft/util/bounds.ts";
+import { MAX_ANSWER_BYTES } from "./changes.ts";
+import { MAX_RANGE_LIMIT } from "./keys.ts";
 
 /** All members of a cluster must have the same values of these, because results depend on them. */
 const REPLICATED = {
@@ -43,7 +45,7 @@ export const STORE_BOUNDS = {
   /** Bytes of them after which a search ends with the current log index, because the member does nothing else meanwhile. */
   searchBytes: 2 ** 20,
   /** Bytes of the changes that are collected for all waiting polls. Further polls search the recent changes themselves. */
-  collectedBytes: 24 * 2 ** 20,
+  collectedBytes: 3 * MAX_ANSWER_BYTES,
   /** Conflicts of the call of a machine, after which the client must send it again. So its time limit ends the call. */
   conflicts: 20,
   /** Calls of machines that wait for a run or are in flight. */
@@ -54,8 +56,8 @@ export const STORE_BOUNDS = {
   ownValuesLength: 16 * 2 ** 20,
   /** Unanswered requests to that member. With `MAX_OWN_LENGTH`, their values have at most 64 MiB. */
   ownRequests: 1024,
-  /** Items that a client reads, deletes or adds in one part of a long call. Members accept no more than this default. */
-  itemsPerPart: 1000,
+  /** Items that a client reads, deletes or adds in one part of a long call. */
+  itemsPerPart: MAX_RANGE_LIMIT,
 };
 
 export type StoreBounds = Readonly<typeof STORE_BOUNDS>;
