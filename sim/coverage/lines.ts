@@ -16,8 +16,11 @@ export interface Line {
   readonly hasRun: boolean;
 }
 
-/** Matches the indentation of a line that does something. A line that only opens or closes a block, or imports a module, does not. */
-const CODE = /^\s*(?=\S)(?![\s()[\]{};,]*$|import |export \{|\/\/|else \{$)/;
+/**
+ * Matches the start of a line that does something. A line that only opens or closes a block, or imports a module, does not. The match
+ * includes `export` and `static`, which run even if their function is never called.
+ */
+const CODE = /^\s*(?=\S)(?![\s()[\]{};,]*$|import |export [{*]|\/\/|else \{$)(export |static )?/;
 
 /**
  * Returns the lines of code in a compiled script without comments. `runs` has the ranges of each thread that has loaded the script. A

@@ -31,6 +31,13 @@ test("a line has run if any thread has run it, and not if no thread has loaded i
   expect(gapsIn(linesOf(SCRIPT, MAP, []))).toBe("3-11");
 });
 
+test("the first line of an exported function has not run unless the function is called", () => {
+  const script = "export function unused() {\n  one();\n}";
+  const unused = { startOffset: script.indexOf("function"), endOffset: script.length, count: 0 };
+
+  expect(gapsIn(linesOf(script, MAP, [[WHOLE, unused]]))).toBe("1-3");
+});
+
 test("all files that are said not to be simulated exist", () => {
   const paths = readdirSync("src", { recursive: true, encoding: "utf8" });
   const starts = Object.values(NOT_SIMULATED).flat();
