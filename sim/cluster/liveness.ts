@@ -9,7 +9,7 @@
 
 import { membersOf } from "../../src/raft/core/membership.ts";
 import type { RaftState } from "../../src/raft/core/state.ts";
-import { measuresDisks, shrinks } from "../schedule/limits.ts";
+import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
@@ -84,9 +84,8 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
   // A write that was sent in a session that the cluster does not know has no certain outcome.
-  const losesSessions = shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
   const isExcused = (error: string | undefined): boolean =>
-    ((safety.isReplaced || losesSessions) && error === "RAFT_SESSION_EXPIRED") ||
+    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
     (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
   const failed = calls.find(({ outcome, error }) => outcome !== "ok" && !isExcused(error));
   if (failed !== undefined) {

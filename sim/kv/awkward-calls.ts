@@ -11,7 +11,7 @@ import { machineQueryFrom } from "../../src/store/protocol/queries.ts";
 import type { Rng } from "../util/random.ts";
 import { pause } from "../../src/raft/util/scope.ts";
 import { ObservedCalls } from "./attempts.ts";
-import { KNOWN_ERRORS } from "./error-checks.ts";
+import { INJECTED_ERRORS } from "./error-checks.ts";
 
 /** Maximum delay of a query or of its answer, in milliseconds. */
 const MAX_DELAY_MS = 400;
@@ -50,7 +50,7 @@ export class AwkwardCalls extends ObservedCalls {
       return pause(this.settings.clock, this.#rng.below(MAX_WRITE_DELAY_MS)).then(send);
     return send().then(() => {
       const lost = new RaftError("RAFT_TIMEOUT", "the answer is lost", { outcome: "unknown" });
-      KNOWN_ERRORS.add(lost);
+      INJECTED_ERRORS.add(lost);
       throw lost;
     });
   }

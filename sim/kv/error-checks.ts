@@ -3,59 +3,69 @@
 import type { CallOptions } from "../../src/raft/client/options.ts";
 import { isRaftError } from "../../src/raft/errors.ts";
 import type { RaftError, RaftErrorCode } from "../../src/raft/errors.ts";
-import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import { isObject } from "../../src/raft/util/check-options.ts";
 import { partsOf } from "../../src/store/client/client.ts";
 import type { KvClient } from "../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../cluster/application.ts";
-import type { ActionType } from "../schedule/action.ts";
-import { measuresDisks, shrinks } from "../schedule/limits.ts";
+import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
 import type { Schedule } from "../schedule/schedule.ts";
+import type { Attempts } from "./attempts.ts";
 
-/** A call that has failed. */
-interface Failure {
+/** A call at its start. */
+interface Call {
   /** The method, such as `put` or `lock.acquire`. */
   readonly method: string;
+  readonly options: CallOptions & { readonly lease?: unknown };
+}
+
+/** A call that has failed. */
+interface Failure extends Call {
   readonly error: RaftError;
   readonly schedule: Schedule;
   readonly isLate: boolean;
-  readonly isAborted: boolean;
   readonly isClosed: boolean;
+  /** Whether the store had format version 1 at the start of the call. */
+  readonly hadOldFormat: boolean;
 }
 
-/** These methods return an object with further methods. */
-const HANDLES = ["lock", "semaphore", "election", "queue", "topic", "table", "channel", "use"];
+/** These methods return an object with further methods, or an iteration. */
+const HANDLES = /^(lock|semaphore|election|queue|topic|table|channel|use)$|^(table\.)?cache$/;
+const ITERATIONS = /(^|\.)(watch|deadLetters)$|^(table\.)?scan$|^channel\.subscribe$/;
 
-const READS = /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|waitFor\w+)$/;
-const WITH_LEASE = /^(lock\.|semaphore\.|election\.|register|grantLease|(table\.)?put)/;
-const ADDS_JOBS = /enqueue|publish|transaction|^use\./;
+/** These methods pass on the errors of other calls. */
+const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|remove)$|^transaction$/;
+
+const READS =
+  /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
 const IN_PARTS = /enqueueMany|deletePrefix/;
 
-/** The limits at which a call is refused. */
-const REFUSING = ["maxPending", "leaseReferences", "lockWaiters", "schedules"] as const;
+/** These methods write a date or use another part of format version 2, in any simulated client. */
+const NEEDS_NEW_FORMAT = /^(expire|use\.)/;
 
 const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
   RAFT_TIMEOUT: ({ isLate }) => isLate,
-  RAFT_ABORTED: ({ isAborted }) => isAborted,
+  RAFT_ABORTED: ({ options }) => options.signal?.aborted === true,
   RAFT_STOPPED: ({ isClosed }) => isClosed,
   RAFT_OVERLOADED: (failure) =>
     isCertain(failure) &&
-    (shrinks(failure.schedule, ...REFUSING) || /enqueue/.test(failure.method)),
+    (shrinks(failure.schedule, "maxPending") ||
+      failure.method.includes("enqueue") ||
+      (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
+      (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
-  RAFT_SESSION_EXPIRED: ({ method, error, schedule }) =>
-    (error.outcome === "unknown" || WITH_LEASE.test(method)) &&
-    (has(schedule, "new-cluster") ||
-      shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes")),
-  RAFT_LOST: ({ method, schedule }) => WITH_LEASE.test(method) || has(schedule, "new-cluster"),
-  RAFT_FORMAT_VERSION: ({ schedule }) =>
-    schedule.oldFormatUntilMs !== undefined || schedule.faults.length > 0,
+  RAFT_SESSION_EXPIRED: (failure) =>
+    (failure.error.outcome === "unknown" || hasLease(failure)) &&
+    (isReplaced(failure) || losesSessions(failure.schedule)),
+  RAFT_LOST: (failure) => hasLease(failure) || isReplaced(failure),
+  RAFT_FORMAT_VERSION: (failure) =>
+    (failure.hadOldFormat && NEEDS_NEW_FORMAT.test(failure.method)) || isReplaced(failure),
   // Half of the members lack the command `amend`.
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
     (failure.error.issues !== undefined ||
       failure.method === "use.amend" ||
-      (ADDS_JOBS.test(failure.method) && failure.schedule.deployAtMs !== undefined) ||
-      (/pause|resume/.test(failure.method) && has(failure.schedule, "new-cluster"))),
+      (failure.method.startsWith("use.") && failure.schedule.deployAtMs !== undefined) ||
+      (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_INVALID_OPTION: ({ method, schedule }) =>
     /subscribe|schedule/.test(method) && shrinks(schedule, "subscriptions", "schedules"),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
@@ -64,38 +74,50 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_NO_RESULT: ({ method }) => method === "queue.result",
 };
 
-/** The errors that were checked, and those that the simulator has made. A call passes on the error of a call within it. */
-export const KNOWN_ERRORS: WeakSet<object> = new WeakSet();
+/** The errors that the simulator has made itself. */
+export const INJECTED_ERRORS: WeakSet<object> = new WeakSet();
+const checkedErrors = new WeakSet<object>();
 
 /** Checks the errors of all methods of a client, and of the objects that they return. */
 export function checkErrors(
   client: KvClient,
-  { schedule, ghost }: Pick<WorkloadWorld<never>, "schedule" | "ghost">,
+  world: Pick<WorkloadWorld<never>, "schedule" | "ghost"> & { readonly attempts?: Attempts },
 ): KvClient {
-  const { calls } = partsOf(client);
-  const check: Check = (method, error, tookMs, { signal, timeoutMs }) => {
-    if (!isRaftError(error) || KNOWN_ERRORS.has(error)) return;
-    KNOWN_ERRORS.add(error);
-    // Timers have whole milliseconds.
-    const isLate = tookMs + 1 >= (timeoutMs ?? calls.settings.timeoutMs);
-    const moment = { isLate, isAborted: signal?.aborted === true, isClosed: calls.closing.aborted };
-    const isAllowed = ALLOWED[error.code]?.({ method, error, schedule, ...moment }) === true;
-    if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) return;
-    const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;
-    ghost().report("S63", text, undefined);
-  };
-  return withChecks(client, "", {}, calls.settings.clock, check);
+  const { settings, closing } = partsOf(client).calls;
+  return withChecks(client, "", {}, ({ method, options }) => {
+    const startedAt = settings.clock.now();
+    const hadOldFormat = world.attempts?.hasOldFormat === true;
+    return (error) => {
+      if (!isRaftError(error) || INJECTED_ERRORS.has(error)) throw error;
+      if (checkedErrors.has(error) && NESTING.test(method)) throw error;
+      checkedErrors.add(error);
+      const tookMs = settings.clock.now() - startedAt;
+      // Timers have whole milliseconds.
+      const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
+      const situation = {
+        schedule: world.schedule,
+        isLate,
+        isClosed: closing.aborted,
+        hadOldFormat,
+      };
+      const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
+      if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
+      const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;
+      world.ghost().report("S63", text, undefined);
+      throw error;
+    };
+  });
 }
 
-type Check = (method: string, error: unknown, tookMs: number, options: CallOptions) => void;
+/** Is called at the start of a call. Returns a function that checks its error, and throws it again. */
+type Begin = (call: Call) => (error: unknown) => never;
 
 /** Replaces the methods of an object. `shared` are the options of the call that has returned it. */
 function withChecks<Target extends object>(
   target: Target,
   prefix: string,
   shared: CallOptions,
-  clock: Clock,
-  check: Check,
+  begin: Begin,
 ): Target {
   const prototype: unknown = Object.getPrototypeOf(target);
   const isPlain = prototype === Object.prototype || prototype === null;
@@ -104,25 +126,30 @@ function withChecks<Target extends object>(
   for (const [name, { value }] of Object.entries(fields)) {
     if (typeof value !== "function" || name === "constructor") continue;
     Reflect.set(checked, name, (...given: unknown[]): unknown => {
-      const startedAt = clock.now();
+      const call = { method: prefix + name, options: given.findLast(isCallOptions) ?? shared };
+      const onError = begin(call);
+      const onResult = (result: unknown): unknown => {
+        if (ITERATIONS.test(call.method)) return withCheckedSteps(result as Steps, call, begin);
+        if (!HANDLES.test(call.method)) return result;
+        const options = name === "use" ? call.options : {};
+        return withChecks(result as object, `${name}.`, options, begin);
+      };
       const result: unknown = Reflect.apply(value as () => unknown, target, given);
-      const options = given.findLast(isCallOptions) ?? shared;
-      if (prefix === "" && HANDLES.includes(name))
-        return withChecks(result as object, `${name}.`, options, clock, check);
-      if (!(result instanceof Promise)) return result;
-      const withMethods = (handle: unknown): unknown =>
-        name === "cache" ? withChecks(handle as object, "cache.", {}, clock, check) : handle;
-      return result.then(withMethods, (error: unknown) => {
-        check(prefix + name, error, clock.now() - startedAt, options);
-        throw error;
-      });
+      return result instanceof Promise ? result.then(onResult, onError) : onResult(result);
     });
   }
   return checked;
 }
 
+type Steps = AsyncIterator<unknown>;
+
+function withCheckedSteps(steps: Steps, call: Call, begin: Begin): Steps {
+  const next = steps.next.bind(steps);
+  return Object.assign(steps, { next: () => next().catch(begin(call)) });
+}
+
 function isCallOptions(value: unknown): value is CallOptions {
-  return isObject(value) && ("timeoutMs" in value || "signal" in value);
+  return isObject(value) && ("timeoutMs" in value || "signal" in value || "lease" in value);
 }
 
 /** A call in parts may have executed some of them. */
@@ -130,6 +157,10 @@ function isCertain({ method, error }: Failure): boolean {
   return error.outcome === "rejected" || IN_PARTS.test(method);
 }
 
-function has({ faults }: Schedule, type: ActionType): boolean {
-  return faults.some(({ action }) => action.type === type);
+function hasLease({ method, options }: Call): boolean {
+  return /^(lock\.|semaphore\.|election\.run|register)/.test(method) || "lease" in options;
+}
+
+function isReplaced({ schedule }: Failure): boolean {
+  return schedule.faults.some(({ action }) => action.type === "new-cluster");
 }

@@ -32,6 +32,10 @@ export interface LabClient {
 
 export class Lab {
   readonly simulation: Simulation;
+  /** The address of this node drops the packets of clients, until the end of the round. */
+  silent: SimProcess | undefined;
+  /** Whether all nodes restart after this round, so that they forget their patience. */
+  restartsAll = false;
   readonly #clock: SimClock;
   readonly #rng: Rng;
   #clients: LabClient[] = [];
@@ -133,16 +137,19 @@ export class Lab {
   async reset(): Promise<void> {
     const { simulation } = this;
     for (const { kill } of this.#clients.splice(0)) kill();
-    for (const { slot, incarnation, disk } of simulation.processes) {
+    for (const process of simulation.processes) {
+      const { slot, incarnation, disk } = process;
       // If a leader spoke again after a silence, its followers would become patient.
       const isIsolated = simulation.processes.every(
         (other) => other.slot === slot || simulation.network.link(slot, other.slot).isCut,
       );
-      if (incarnation?.actor.gateUs !== 0 || incarnation.isHurt || isIsolated)
-        simulation.crash(slot);
+      const isStuck = incarnation?.actor.gateUs !== 0 || incarnation.isHurt || process.applyUs > 0;
+      if (isStuck || isIsolated || this.restartsAll) simulation.crash(slot);
+      process.applyUs = 0;
       disk.heal();
     }
     simulation.network.heal();
+    [this.silent, this.restartsAll] = [undefined, false];
     for (const { slot } of simulation.processes) simulation.start(slot);
     await this.sleep(REST_MS + this.#rng.below(500));
   }
@@ -156,7 +163,8 @@ export class Lab {
       actor,
       this.#rng,
     );
-    const resolve = (address: string) => network.addresses.slotForClient(address);
+    const resolve = (address: string) =>
+      address === this.silent?.address ? "silent" : network.addresses.slotForClient(address);
     return {
       actor,
       clock,

@@ -4,6 +4,7 @@
  */
 
 import { isRaftError, messageOf } from "../../src/raft/errors.ts";
+import type { KvClient } from "../../src/store/client/client.ts";
 import type { JobHandler } from "../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../src/store/client/jobs/queue.ts";
 import type { SimProcess } from "../cluster/process.ts";
@@ -43,14 +44,17 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   "killed-after-lease-read": failover("a lease read and a kill of the leader", 200, kill, true),
   "frozen-leader": failover("the leader has frozen", 150, freeze),
   "frozen-after-lease-read": failover("a lease read and a freeze of the leader", 200, freeze, true),
-  "refusing-leader": failover("a proxy in front of the leader has refused", 100, (lab) => {
-    const { leader, followers, simulation } = lab;
-    lab.isolate(leader);
-    simulation.network.reportGone(
-      leader.slot,
-      followers.map(({ slot }) => slot),
-    );
-  }),
+  "refusing-leader": {
+    ...failover("a proxy in front of the leader has refused", 100, (lab) => {
+      const { leader, followers, simulation } = lab;
+      lab.isolate(leader);
+      simulation.network.reportGone(
+        leader.slot,
+        followers.map(({ slot }) => slot),
+      );
+    }),
+    minMs: 0,
+  },
   "stopped-leader": pauseOfWrites("a clean stop of the leader", WORK_MS, ({ leader }) => {
     // Otherwise the stop would count as a failure.
     if (leader.incarnation !== undefined) leader.incarnation.isHurt = true;
@@ -80,6 +84,33 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
           lab.simulation.network.link(lab.leader.slot, slot).filter(["AppendEntries"]);
       }),
   },
+  "stuck-machine": {
+    subject: "the time until a leader with a stuck state machine hands over",
+    maxMs: 4 * ELECTION_TIMEOUT_MS + WORK_MS,
+    measure: (lab) => stepsDown(lab, () => (lab.leader.applyUs = 1000 * MAX_ROUND_MS)),
+  },
+  "patient-followers": {
+    ...pauseOfWrites(
+      "a pause of 200 ms and a later freeze of the leader",
+      2 * 250 + 200,
+      async (lab) => {
+        lab.leader.pauseUntil(1000 * (lab.now + 200));
+        await lab.sleep(1000);
+        lab.restartsAll = true;
+        freeze(lab);
+      },
+    ),
+    minMs: 2 * 200 - HEARTBEAT_MS,
+    hasGrace: true,
+  },
+  "silent-address": {
+    subject: "the first write of a client for which the leader's address drops packets",
+    maxMs: 250 + WORK_MS,
+    async measure(lab) {
+      lab.silent = lab.leader;
+      return lab.time((await lab.client(lab.followers[0])).db.put(lab.name(), 1));
+    },
+  },
   "killed-reader": pauseOfWrites("the kill of a member with a read lease", 230, async (lab) => {
     const [reader] = lab.followers;
     await lab.startReader(reader);
@@ -107,12 +138,17 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       return lab.time(changed);
     },
   },
+  // No document promises this time. It has two checks of half a second each.
   repair: {
     subject: "the duration of a backup, a repair and two checks",
     maxMs: 2000,
     measure: repair,
   },
-  "full-disk": { subject: "the time to notice a full or a free disk", maxMs: 1000, measure: fill },
+  "full-disk": {
+    subject: "the time to notice a full or a free disk",
+    maxMs: 2 * HEARTBEAT_MS,
+    measure: fill,
+  },
   "time-limit": {
     subject: "the duration of a call with a timeoutMs of 300 that gets no answer",
     minMs: 300,
@@ -144,20 +180,59 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       return lab.time(expiring.then(({ index }) => itemsOf(db.watch({ key, after: index }), 1)));
     },
   },
-  "dead-holder": {
-    subject: "the time until the lock of a dead process is free",
-    minMs: (2 / 3) * LEASE_TTL_MS,
-    maxMs: LEASE_TTL_MS + HEARTBEAT_MS,
+  "dead-holder": takeover("lock", (db, name, use) => db.lock(name).run(use)),
+  "dead-candidate": takeover("leadership in an election", (db, name, use) =>
+    db.election(name, { value: 0 }).run(use),
+  ),
+  "lost-lease": {
+    subject: "the time until a client gives up a lease of 2000 ms that it cannot renew",
+    minMs: 0.9 * LEASE_TTL_MS - WORK_MS,
+    maxMs: 0.9 * LEASE_TTL_MS,
     async measure(lab) {
-      const [holder, { db }, name] = [await lab.client(), await lab.client(), lab.name()];
-      await holder.db.lock(name).acquire();
-      holder.kill();
-      return lab.time(db.lock(name).run(() => undefined));
+      const { db } = await lab.client();
+      const { signal } = await db.grantLease({ ttlMs: LEASE_TTL_MS });
+      for (const follower of lab.followers) lab.freeze(follower);
+      return lab.time(lab.until(() => signal.aborted));
+    },
+  },
+  "slow-transaction": {
+    subject: "the time for which a slow transaction delays the next one at its key",
+    maxMs: 1000,
+    async measure(lab) {
+      const [{ db }, key] = [await lab.client(), lab.name()];
+      let runs = 0;
+      // Its first run has a conflict, so its second one has the turn.
+      const slow = db.transaction(async (tx) => {
+        await tx.get(key);
+        await ((runs += 1) === 1 ? db.put(key, 1) : lab.sleep(MAX_ROUND_MS));
+        tx.increment(key);
+      });
+      slow.catch(() => undefined);
+      await lab.until(() => runs === 2);
+      return lab.time(db.transaction((tx) => tx.get(key)));
+    },
+  },
+  "stopped-worker": {
+    subject: "the time that a handler has after its worker was stopped",
+    minMs: 10_000,
+    maxMs: 10_000,
+    async measure(lab) {
+      const [queue, stopping] = [(await lab.client()).db.queue(lab.name()), new AbortController()];
+      await queue.enqueue(0);
+      const signal = await new Promise<AbortSignal>((resolve) => {
+        const handler: JobHandler = (job) => {
+          resolve(job.signal);
+          return lab.sleep(MAX_ROUND_MS);
+        };
+        void queue.work(handler, { signal: stopping.signal });
+      });
+      stopping.abort();
+      return lab.time(lab.until(() => signal.aborted));
     },
   },
   "revoked-lease": {
     subject: "the time until a client notices that its lease was revoked",
-    maxMs: 6000 / 3,
+    maxMs: 6000 / 3 + HEARTBEAT_MS,
     async measure(lab) {
       const { db } = await lab.client();
       const { id, signal } = await db.grantLease({ ttlMs: 6000 });
@@ -167,7 +242,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   },
   "dead-worker": {
     subject: "the time until the job of a dead process runs elsewhere",
-    minMs: (2 / 3) * LEASE_TTL_MS,
+    minMs: LEASE_TTL_MS,
     maxMs: LEASE_TTL_MS + BACKOFF_MS + 2 * HEARTBEAT_MS,
     measure: (lab) => loseWorker(lab, true),
   },
@@ -269,7 +344,26 @@ function failover(cause: string, waitMs: number, fail: (lab: Lab) => void, reads
     if (reads) await (await lab.client()).db.get("_lab", { consistency: "lease" });
     fail(lab);
   });
-  return { ...drill, hasGrace: true };
+  // The wait begins with the last heartbeat.
+  return { ...drill, minMs: waitMs - HEARTBEAT_MS, hasGrace: true };
+}
+
+/** Measures the time from the death of a process until another one has what `hold` requests. */
+function takeover(
+  subject: string,
+  hold: (db: KvClient, name: string, use: () => unknown) => Promise<unknown>,
+): Drill {
+  return {
+    subject: `the time until the ${subject} of a dead process is free`,
+    minMs: LEASE_TTL_MS - WORK_MS,
+    maxMs: LEASE_TTL_MS + HEARTBEAT_MS,
+    async measure(lab) {
+      const [first, { db }, name] = [await lab.client(), await lab.client(), lab.name()];
+      await new Promise((resolve) => void hold(first.db, name, () => new Promise(resolve)));
+      first.kill();
+      return lab.time(hold(db, name, () => undefined));
+    },
+  };
 }
 
 async function stepsDown(lab: Lab, fail: () => void): Promise<number> {

@@ -81,7 +81,17 @@ export function sizeOf(schedule: Schedule): string {
 }
 
 /** Properties that cover different kinds of errors. */
-const GENERIC_PROPERTIES = new Set(["S0", "S27", "workload", "invariant", "digest", "atEnd"]);
+const GENERIC_PROPERTIES = new Set([
+  "S0",
+  "S27",
+  "S63",
+  "S64",
+  "L17",
+  "workload",
+  "invariant",
+  "digest",
+  "atEnd",
+]);
 
 /** Whether two violations probably have the same cause. */
 export function isOfSameKind(found: Violation, violation: Violation): boolean {

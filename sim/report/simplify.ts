@@ -54,6 +54,12 @@ export function* smaller(
   violation: Violation,
   from: Progress,
 ): Generator<Step, void, undefined> {
+  if (schedule.drills !== undefined) {
+    // The promised times only hold in this cluster, so nothing else may change.
+    for (const drill of schedule.drills.length > 1 ? schedule.drills : [])
+      yield [{ ...schedule, operations: [], drills: [drill] }, from];
+    return;
+  }
   const base = untilViolation(schedule, violation);
   let progress = from;
   while (progress.round < ROUNDS) {

@@ -67,7 +67,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
     network: { ...calm.network, mode: "stream", maxDelayUs: 1000, tailPpm: 0 },
     disk: { ...calm.disk, syncMaxUs: 1000 },
     reportsCrashes: true,
-    drills: rng.shuffled(DRILL_NAMES).slice(0, 9),
+    drills: rng.shuffled(DRILL_NAMES).slice(0, 14),
   };
 }
 

@@ -80,6 +80,11 @@ export function shrinks({ limits = {} }: Schedule, ...names: readonly (keyof Lim
   return names.some((name) => name in limits);
 }
 
+/** Returns whether the members of a run can forget a session or a result that a client still needs. */
+export function losesSessions(schedule: Schedule): boolean {
+  return shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
+}
+
 /** Shrinks limits in four of five seeds. */
 export function withSmallLimits(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate limits");

@@ -196,7 +196,7 @@ const PLAIN_CLIENT: ClientPlan = { stuckTo: undefined, attemptTimeoutMs: 300, re
 
 /** Returns variants of the schedule with the same decisions but simpler settings, those with the largest change first. */
 export function plainer(schedule: Schedule): readonly Schedule[] {
-  const { raft, network, clients, limits = {}, drills = [] } = schedule;
+  const { raft, network, clients, limits = {} } = schedule;
   const { electionTimeoutMs, heartbeatIntervalMs } = raft;
   const times = { electionTimeoutMs, heartbeatIntervalMs } as RaftSettings;
   const clocks = schedule.clocks.map(() => PLAIN_CLOCK);
@@ -229,7 +229,6 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, servicesReadEveryMs: undefined },
     { ...schedule, limits: undefined },
     ...Object.keys(limits).map((name) => ({ ...schedule, limits: without(limits, name) })),
-    ...drills.map((drill) => ({ ...schedule, drills: drills.filter((each) => each !== drill) })),
     { ...schedule, clocks },
     { ...schedule, snapshot: {} },
     { ...schedule, inbox: {} },

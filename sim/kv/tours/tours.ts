@@ -3,6 +3,7 @@
  * call. So it knows each result. S64: these results are those that the documents promise.
  */
 
+import { isRaftError } from "../../../src/raft/errors.ts";
 import { Scope } from "../../../src/raft/util/scope.ts";
 import { broken, says } from "../process.ts";
 import type { Process, Step } from "../process.ts";
@@ -30,6 +31,9 @@ const TOURS = Object.entries({
 /** Time in milliseconds after which a tour stops waiting for events. */
 const MAX_TOUR_MS = 15_000;
 
+/** No fault causes these errors. A tour catches them where it expects them. */
+const REFUSALS = ["RAFT_JOB_FAILED", "RAFT_UNKNOWN_JOB", "RAFT_NO_RESULT", "RAFT_COMMAND_FAILED"];
+
 export async function* tour(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, number, variant } = process;
   const [subject, run] = TOURS[variant % TOURS.length] ?? ["values", values];
@@ -42,9 +46,11 @@ export async function* tour(process: Process): AsyncGenerator<Step, Step> {
     await run(process, name, scope.signal);
     return says(`has made the tour of ${subject}`);
   } catch (error) {
-    if (!(error instanceof Mismatch)) throw error;
+    const isRefusal = isRaftError(error) && REFUSALS.includes(error.code);
+    if (!isRefusal && !(error instanceof Mismatch)) throw error;
     const isExcused = scope.hasEnded || process.onlyCluster() === undefined;
-    return isExcused ? says(`gives up the tour of ${subject}`) : broken("S64", error.message);
+    if (isExcused) return says(`gives up the tour of ${subject}`);
+    return broken("S64", isRefusal ? `gets ${error.code}: ${error.message}` : error.message);
   } finally {
     scope.end();
   }
