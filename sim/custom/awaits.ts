@@ -33,7 +33,14 @@ export function runningNow(): Running | undefined {
 /** Makes `within` work. Returns the function that restores promises. */
 export function watchAwaits(): () => void {
   const before = Reflect.getOwnPropertyDescriptor(Promise.prototype, "constructor") ?? {};
-  Reflect.defineProperty(Promise.prototype, "constructor", { get: constructorOf });
+  Reflect.defineProperty(Promise.prototype, "constructor", {
+    get: constructorOf,
+    // Old code sets it on the prototype of its own kind of promise.
+    set(this: object, value: unknown) {
+      if (this !== Promise.prototype)
+        Reflect.defineProperty(this, "constructor", { ...before, value });
+    },
+  });
   return () => {
     Reflect.defineProperty(Promise.prototype, "constructor", before);
     // Otherwise, all promises stay slower.

@@ -37,8 +37,8 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    * One call of a client, which uses keys, locks, commands or queues. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
    * overlap. Its process, too, can die or be paused at any `await`. A pause can be so long that the process loses its locks.
    *
-   * A call must end. An error that it throws is a violation, unless `db` rejected with it because of a fault. So catch the errors
-   * that your commands throw on purpose.
+   * A call must end. An error that it throws is a violation, unless `db` rejected with it, or with its `cause`, because of a fault.
+   * So catch the errors that your commands throw on purpose.
    */
   readonly workload: (process: SimulatedProcess<Model>) => unknown;
   /** Throws an error if the data of the store is invalid. Called after each committed log entry. Must be synchronous. */

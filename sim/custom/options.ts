@@ -43,7 +43,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    * second at random times, so calls overlap.
    *
    * A call must end, and may use `propose`, `read` and `sleep` at most 500 times in total. An error that it throws is a
-   * violation, unless `propose` or `read` rejected with it because of a fault.
+   * violation, unless `propose` or `read` rejected with it, or with its `cause`, because of a fault.
    */
   readonly workload: (client: SimulatedClient<Machine, Model>) => unknown;
   /**
@@ -121,7 +121,7 @@ export interface SimulatedClient<Machine extends StateMachine, Model = undefined
   readonly sleep: (ms: number) => Promise<void>;
 }
 
-/** Random numbers that depend only on the seed. A workload must not use any other randomness. */
+/** Random numbers that depend only on the seed. */
 export interface SeededRandom {
   /** Returns a number from 0 to below 1. */
   fraction(): number;

@@ -1,6 +1,6 @@
 /** Makes the calls of a user's workload: one for each planned operation of the schedule, and those of the liveness phase. */
 
-import { isRaftError } from "../../src/raft/errors.ts";
+import { isError, isRaftError } from "../../src/raft/errors.ts";
 import type { RaftError } from "../../src/raft/errors.ts";
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import type { FinalCall } from "../cluster/application.ts";
@@ -27,6 +27,9 @@ const FIRST_UNPLANNED = 1_000_000;
 
 /** Maximum number of calls at once. Each can create a long job, and all jobs must end in time. */
 const MAX_BURST = 12;
+
+/** A chain of causes can be a circle. */
+const MAX_CAUSES = 10;
 
 const UNENDED = `the workload did not end: it or the machine waits for ${NEVER}`;
 
@@ -91,7 +94,8 @@ export class PlannedCalls<Client extends { readonly number: number }> {
     const { run, isExcused, onThrow } = this.#parts;
     return new Promise((resolve) => {
       const onEnd = (error: unknown): void => {
-        if (error === undefined || (isRaftError(error) && isExcused(error))) resolve(error);
+        const fault = raftErrorIn(error);
+        if (error === undefined || (fault !== undefined && isExcused(fault))) resolve(fault);
         else onThrow(error, client.number);
       };
       // This also catches errors of a synchronous workload.
@@ -101,6 +105,12 @@ export class PlannedCalls<Client extends { readonly number: number }> {
       );
     });
   }
+}
+
+/** Returns the first `RaftError` in a chain of causes, because services often wrap errors in their own. */
+function raftErrorIn(error: unknown, depth = 0): RaftError | undefined {
+  if (isRaftError(error)) return error;
+  return isError(error) && depth < MAX_CAUSES ? raftErrorIn(error.cause, depth + 1) : undefined;
 }
 
 /** Resolves after this time. An invalid time would block the event queue. */

@@ -10,6 +10,9 @@ import type { Rng } from "../util/random.ts";
 /** Computes the result of a function from its arguments and its real result. */
 type Fake = (rng: Rng, real: never, given: never) => unknown;
 
+/** Returns the random numbers of the code that runs now, or `undefined` if it gets real ones. */
+type Source = () => Rng | undefined;
+
 const sources = new AsyncLocalStorage<Rng>();
 
 /** Calls a function. In it, and in the functions that it calls, `Math.random` and the random functions of `crypto` use `rng`. */
@@ -19,6 +22,24 @@ export function seeded<Value>(rng: Rng, call: () => Value): Value {
 
 /** Makes `seeded` work. Returns the function that restores the globals. */
 export function seedGlobals(): () => void {
+  const restore = replaceGlobals(() => sources.getStore());
+  return () => {
+    restore();
+    sources.disable();
+  };
+}
+
+/** Like `seeded`, but only until `call` returns. It needs no `seedGlobals`, which makes all promises slower. */
+export function seededMeanwhile<Value>(rng: Rng, call: () => Value): Value {
+  const restore = replaceGlobals(() => rng);
+  try {
+    return call();
+  } finally {
+    restore();
+  }
+}
+
+function replaceGlobals(source: Source): () => void {
   const { Date: original } = globalThis;
   // The scheduler replaces `Date.now`.
   globalThis.Date = new Proxy(original, {
@@ -27,14 +48,14 @@ export function seedGlobals(): () => void {
     apply: (target) => new target(target.now()).toString(),
   });
   const restores = [
-    replace(Math, "random", (rng) => rng.fraction()),
-    replace(crypto, "randomUUID", uuid),
-    replace(crypto, "randomBytes", filled),
-    replace(crypto, "randomFillSync", partlyFilled),
-    replace(crypto, "randomInt", integer),
+    replace(source, Math, "random", (rng) => rng.fraction()),
+    replace(source, crypto, "randomUUID", uuid),
+    replace(source, crypto, "randomBytes", filled),
+    replace(source, crypto, "randomFillSync", partlyFilled),
+    replace(source, crypto, "randomInt", integer),
     // This object is also the global `crypto`.
-    replace(crypto.webcrypto, "randomUUID", uuid),
-    replace(crypto.webcrypto, "getRandomValues", filled),
+    replace(source, crypto.webcrypto, "randomUUID", uuid),
+    replace(source, crypto.webcrypto, "getRandomValues", filled),
   ];
   // Updates named imports.
   syncBuiltinESMExports();
@@ -42,16 +63,15 @@ export function seedGlobals(): () => void {
     globalThis.Date = original;
     for (const restore of restores) restore();
     syncBuiltinESMExports();
-    sources.disable();
   };
 }
 
 /** The real function still runs, because it checks the arguments. */
-function replace(owner: object, name: string, fake: Fake): () => void {
+function replace(source: Source, owner: object, name: string, fake: Fake): () => void {
   const before = Reflect.getOwnPropertyDescriptor(owner, name);
   const real = Reflect.get(owner, name) as (...given: unknown[]) => unknown;
   const value = (...given: unknown[]): unknown => {
-    const rng = sources.getStore();
+    const rng = source();
     if (rng === undefined) return real.apply(owner, given);
     const callback = given.at(-1);
     const rest = typeof callback === "function" ? given.slice(0, -1) : given;

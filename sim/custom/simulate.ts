@@ -14,6 +14,7 @@ import type { ActionType } from "../schedule/action.ts";
 import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
 import { reportHtml } from "../report/report.ts";
 import { storyOf } from "../report/story.ts";
+import { inNextTurn } from "../engine/scheduler.ts";
 import type { TraceEvent } from "../engine/trace.ts";
 import { CustomApplication } from "./application.ts";
 import { firstDifference, remarksOf } from "./difference.ts";
@@ -24,6 +25,7 @@ import type { JobsOptions, SimulateStoreOptions } from "./jobs-options.ts";
 import type { Journal } from "./journal.ts";
 import { settingsOf, usesStore } from "./options.ts";
 import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from "./options.ts";
+import { seededMeanwhile } from "./seeded-globals.ts";
 import { serviceStory } from "./service-story.ts";
 import { shortest } from "./shorten.ts";
 import type { Found, Plan } from "./shorten.ts";
@@ -40,7 +42,8 @@ const OF_SERVICES = new Set(["workload", "invariant", "atEnd", "L2", "L13", "S27
  * and the clients' results are linearizable. Then all faults end, and the cluster must make progress and reach the same
  * state on all members.
  *
- * During a run, `Date.now` returns the time of a simulated wall clock, which jumps forward and back.
+ * During a run, `Date` shows a simulated wall clock, which jumps forward and back. `Math.random` and the random functions of `crypto`
+ * depend only on the seed.
  *
  * `simulate` works in any test framework, and without one:
  *
@@ -155,8 +158,11 @@ async function runOnce(options: CustomOptions, plan: Plan, isTraced = false): Pr
       return { outcome, cause, events, remarks, journal, fates: fates.happened };
     });
   }
-  const application = new CustomApplication(options);
-  const outcome = await runApplication(application, plan.schedule, hooks);
+  const rng = new Rng(plan.schedule.seed, "globals");
+  const application = seededMeanwhile(rng, () => new CustomApplication(options));
+  // `begin` runs the events and their promises before it returns.
+  const enter = (begin: () => void): void => inNextTurn(() => seededMeanwhile(rng, begin));
+  const outcome = await runApplication(application, plan.schedule, { ...hooks, enter });
   return { outcome, cause: application.cause, events, remarks: () => remarksOf(outcome.history) };
 }
 

@@ -253,7 +253,7 @@ export function nextImmediate(): Promise<void> {
 }
 
 /** Like `setImmediate`, which the fake timers of test runners replace, even in the module `node:timers`. */
-function inNextTurn(callback: () => void): void {
+export function inNextTurn(callback: () => void): void {
   const { port1, port2 } = new MessageChannel();
   port1.once("message", () => {
     port1.close();

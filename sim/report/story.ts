@@ -141,7 +141,7 @@ class StoryBuilder {
         return this.#add(
           event,
           "fault",
-          `all faults end; only ${listText(event.core.map(idOf))} keep running`,
+          `all faults end; only ${listText(event.core.map(idOf))} ${event.core.length === 1 ? "keeps" : "keep"} running`,
         );
       case "durable":
       case "apply":

@@ -111,7 +111,7 @@ test("a handler that charges a card before it records it is found, and the story
   expect(message).toContain("a customer has paid twice");
   expect(message).toContain(`QUORATE_SEED=${seed}`);
   expect(message).toMatch(
-    /ms ! worker \d+, (invoice job \d+) +the process dies [^]*\1 +starts attempt 2 with { order: \d+ }\n/,
+    /ms ! worker \d+, (invoice job \d+) +the process dies [^]*\1 +starts attempt [2-5] with { order: \d+ }\n/,
   );
 });
 

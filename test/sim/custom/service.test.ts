@@ -8,6 +8,7 @@ import { simulate, SimulationError } from "../../../sim/custom/index.ts";
 import type { SimulateStoreOptions } from "../../../sim/custom/index.ts";
 import { generate } from "../../../sim/schedule/generate.ts";
 import { defineMachine, table } from "../../../src/index.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
 
 const SHORT = { members: 1, durationMs: 1000, callsPerSecond: 30, shrinkRuns: 0 };
 const ONCE = { ...SHORT, durationMs: 200, runs: 1, profile: "calm" } as const;
@@ -190,6 +191,39 @@ test("a service that keeps renewing its leases passes, although its members are 
   });
 
   expect(answered).toBeGreaterThan(50);
+});
+
+/** The first request of each run throws an error with this cause. */
+function wrapping(cause: unknown): SimulateStoreOptions<{ calls: number }> {
+  return {
+    ...ONCE,
+    model: () => ({ calls: 0 }),
+    async workload({ db, model }) {
+      await db.put("order", 1);
+      if (model.calls++ === 0) throw new Error("the checkout has failed", { cause });
+    },
+  };
+}
+
+test("an error of the workload is excused only if its cause is a fault", async () => {
+  const circle = new Error("it causes itself");
+  circle.cause = circle;
+
+  await simulate(wrapping(new RaftError("RAFT_TIMEOUT", "no answer")));
+
+  for (const cause of [circle, new RaftError("RAFT_TOO_LARGE", "too large")])
+    expect((await violationOf(wrapping(cause))).property).toBe("workload");
+});
+
+test("code can set the constructor of its own kind of promise during a run", async () => {
+  const prototype = Object.create(Promise.prototype) as object;
+
+  await simulate({
+    ...ONCE,
+    workload: ({ db }) => db.put("name", (prototype.constructor = Map).name),
+  });
+
+  expect([prototype.constructor, Promise.prototype.constructor]).toEqual([Map, Promise]);
 });
 
 function randomValues(): string[] {

@@ -57,6 +57,31 @@ describe("simulate with a correct machine", () => {
     expect((await simulate({ ...options, seed: 4, runs: 1 })).hash).not.toBe(summary.hash);
   });
 
+  test("random values and dates in commands depend only on the seed, and the globals are restored", async () => {
+    const real = [Math.random, Date];
+    const commands: string[][] = [];
+
+    await simulate({
+      ...SHORT,
+      durationMs: 200,
+      members: 1,
+      profile: "calm",
+      runs: 1,
+      machine: () => new Tally(),
+      model: () => crypto.randomUUID(),
+      workload: ({ propose, model }) =>
+        propose(Buffer.from([model, crypto.randomUUID(), Math.random(), +new Date()].join())),
+      atEnd: (end) =>
+        commands.push(end.commands.map(({ payload }) => String(Buffer.from(payload)))),
+    });
+
+    // The first seed runs twice.
+    const [first = [], again] = commands;
+    expect(again).toEqual(first);
+    expect(new Set(first.map((text) => text.split(",")[1])).size).toBeGreaterThan(5);
+    expect([Math.random, Date]).toEqual(real);
+  });
+
   test("a machine may be asynchronous", async () => {
     const { answered } = await simulate({ ...SHORT, machine: () => new Slow(), workload, runs: 2 });
     expect(answered).toBeGreaterThan(50);
