@@ -1,6 +1,7 @@
 /** `quorate bench` and `npm run bench`: measures quorate and other systems on this machine, or a running cluster. See docs/benchmark.md. */
 
-import { availableParallelism, cpus, release, totalmem, type } from "node:os";
+import { accessSync, constants } from "node:fs";
+import { availableParallelism, cpus, release, tmpdir, totalmem, type } from "node:os";
 import { resolve } from "node:path";
 import { invocation } from "../sim/util/invocation.ts";
 import { shellWord } from "../sim/util/shell-quote.ts";
@@ -59,6 +60,11 @@ try {
 } catch (error) {
   badUsage(messageOf(error));
 }
+try {
+  accessSync(tmpdir(), constants.W_OK);
+} catch (error) {
+  badUsage(`The temporary folder cannot be used: ${messageOf(error)}. Set TMPDIR to another one.`);
+}
 // A member of the benchmark must not join the user's cluster, or take its settings.
 for (const name of Object.keys(process.env))
   if (name.startsWith("QUORATE_")) delete process.env[name];
@@ -69,9 +75,10 @@ try {
   results = await measure(options, await (other ? findBuild(other) : findOthers(options)));
 } finally {
   await (interruption ?? leave());
+  await interruption;
+  // After an error, the clock of the progress line would keep the process alive.
+  progress.end();
 }
-await interruption;
-progress.end();
 console.log(options.json ? JSON.stringify(results) : asText(results, options.isSummary));
 // Written last, so that a full disk does not lose the printed results.
 const problem = writeOutput(options.report, asPage(results, options.isSummary));

@@ -29,6 +29,9 @@ const LIMITS = { maxYoungGenerationSizeMb: 192 };
 
 /** The exit code that shells use for a program that was ended by SIGINT. */
 const INTERRUPTED = 130;
+/** A second SIGINT within this time does not count, because npm repeats the Ctrl-C of the terminal. */
+const REPEATED_SIGNAL_MS = 500;
+
 /** The exit code that shells use for a program that was ended by SIGPIPE. */
 const OUTPUT_CLOSED = 141;
 
@@ -126,8 +129,10 @@ async function runOnWorkers(
   let begun = 0;
   const onInterrupt = (): void => {
     begun = runs;
+    // oxlint-disable-next-line no-restricted-globals -- Signals arrive in real time.
+    setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
   };
-  process.once("SIGINT", onInterrupt);
+  process.on("SIGINT", onInterrupt);
   const work = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL("./worker.js", import.meta.url), {

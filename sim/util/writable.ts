@@ -5,22 +5,27 @@ import {
   closeSync,
   constants,
   existsSync,
+  lstatSync,
   mkdirSync,
   openSync,
+  rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { messageOf } from "../../src/raft/errors.ts";
 
-/** Throws if the file of the option `--option` cannot be written. Creates an empty file if it does not exist. */
+/** Throws if the file of the option `--option` cannot be written. */
 export function mustBeWritable(option: string, file: string | undefined): void {
   if (file === undefined) return;
   if (file === "" || file === "-") {
     throw new Error(`--${option} must be the name of a file, not ${JSON.stringify(file)}`);
   }
   try {
+    const isNew = lstatSync(file, { throwIfNoEntry: false }) === undefined;
     closeSync(openSync(file, "a"));
+    // The program may end before it has anything to write.
+    if (isNew) rmSync(file);
   } catch (error) {
     throw new Error(`--${option} cannot be written: ${messageOf(error)}`, { cause: error });
   }

@@ -147,6 +147,18 @@ test("figures are printed even if the HTML page cannot be written", async ({ ski
   });
 });
 
+test("a temporary folder that does not exist is refused at the start", async () => {
+  const options = { cwd: await newFolder(), env: { TMPDIR: "/nonexistent" } };
+
+  const ended = promisify(execFile)(process.execPath, [PROGRAM, "bench", "--quick"], options);
+
+  await expect(ended).rejects.toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/^The temporary folder cannot be used: ENOENT.*TMPDIR/) as string,
+  });
+  expect(await readdir(options.cwd)).toEqual([]);
+});
+
 test("closing the terminal leaves no temporary folder", async () => {
   const folder = await newFolder();
   const running = spawn(process.execPath, [PROGRAM, "bench", "--only", "members"], {

@@ -1,6 +1,6 @@
 /** Tests of the validation of the options of `npm run sim`. */
 
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -189,6 +189,15 @@ describe("output files", () => {
     ["--out", "/dev/null/failures", "--out cannot be a folder: /dev/null is a file"],
   ])("%s %j is refused", (option, name, text) => {
     expect(refusalOf(["--seed", "1", option, name])).toContain(text);
+  });
+
+  test("the check of --report leaves no empty file, and keeps an existing one", () => {
+    writeFileSync(join(folder, "old"), "text");
+
+    optionsFrom(["--seed", "1", "--report", join(folder, "new"), "--history", join(folder, "old")]);
+
+    expect(existsSync(join(folder, "new"))).toBe(false);
+    expect(readFileSync(join(folder, "old"), "utf8")).toBe("text");
   });
 
   test("the same file for the report and the history is refused", () => {

@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, extname, join } from "node:path";
 import { createInterface } from "node:readline";
@@ -75,16 +75,23 @@ test("quorate sim shrinks a violation, writes below the current folder, and prin
   expect(found.stdout).not.toMatch(/npm run|test\/sim/);
   const files = await readdir(join(cwd, "sim-failures"));
   expect(files.map((name) => extname(name)).toSorted()).toEqual([".html", ".json"]);
+  // The other commands of quorate write private files.
+  await writeFile(join(cwd, "ordinary"), "");
+  const { mode } = await stat(join(cwd, "ordinary"));
+  for (const name of files) expect((await stat(join(cwd, "sim-failures", name))).mode).toBe(mode);
 });
 
-test("Ctrl-C ends a batch of runs, which prints its summary", async () => {
+test("Ctrl-C ends a batch of runs, which prints its summary, also if npm repeats the signal", async () => {
   const options = "--runs 100000 --seconds 1 --nodes 1 --workers 1 --json";
   const args = [built("main.js"), ...options.split(" ")];
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "ignore"] });
   const lines: string[] = [];
   for await (const line of createInterface(child.stdout)) {
     lines.push(line);
-    if (lines.length === 1) child.kill("SIGINT");
+    if (lines.length > 1) continue;
+    child.kill("SIGINT");
+    // Two signals at the same moment would arrive as one.
+    setTimeout(() => child.kill("SIGINT"), 5);
   }
   const summary = JSON.parse(lines.at(-1) ?? "") as { seeds: number; verdict: string };
   expect(summary).toMatchObject({ seeds: lines.length - 1, verdict: "ok" });

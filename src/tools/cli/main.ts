@@ -4,11 +4,11 @@
  * explains the exit codes.
  */
 
-import { runAndReport } from "./run.ts";
+import { PROGRAMS, runAndReport } from "./run.ts";
 import { printError } from "./terminal.ts";
 
-// LevelDB has no option for the mode of its files.
-process.umask(0o077);
+// LevelDB has no option for the mode of its files. The reports of the simulator and the benchmark hold no data of users.
+if (!Object.hasOwn(PROGRAMS, process.argv[2] ?? "")) process.umask(0o077);
 
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   // The reader of the output has ended early, like `head` does.

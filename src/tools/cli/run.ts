@@ -96,7 +96,7 @@ export const COMMANDS: Readonly<
 };
 
 /** The summaries of the programs in the folders next to `src`. Each reads `process.argv`, has its own help, and sets the exit code. */
-const PROGRAMS: Readonly<Record<string, string>> = {
+export const PROGRAMS: Readonly<Record<string, string>> = {
   sim: "test quorate in simulated clusters with random faults",
   bench: "measure writes, reads and failover, on this machine or in a running cluster",
 };
