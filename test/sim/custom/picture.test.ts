@@ -50,7 +50,7 @@ async function workload({ random, propose }: SimulatedClient<Tickets>): Promise<
   await propose(Buffer.from(random.pick(["Ann", "Bob"])));
 }
 
-test("the picture shows a member that returns a wrong result after it has received a snapshot", async ({
+test("the picture shows a member that returns a wrong result after a restart from its snapshot", async ({
   skip,
 }) => {
   skip(path === undefined, "only makes a picture if PICTURE names the file");
@@ -64,7 +64,7 @@ test("the picture shows a member that returns a wrong result after it has receiv
   ).rejects.toThrow("S13");
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
-  const page = await browser.newPage({ viewport: { width: 1120, height: 640 } });
+  const page = await browser.newPage({ viewport: { width: 1120, height: 664 } });
   await page.goto(pathToFileURL(report).href);
   await page.screenshot({ path: path ?? "" });
 }, 180_000);
