@@ -3,6 +3,7 @@
  * the same device as the log, so a slow, full or failing disk affects both.
  */
 
+import { storageFailure } from "../../src/raft/errors.ts";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { durableTables } from "../../src/raft/tables/durable.ts";
 import type { TableChange, TableStore } from "../../src/raft/tables/records.ts";
@@ -49,7 +50,11 @@ export class StateDisk {
       open: ({ isNew }) => device.read(actor, () => (isNew ? records.erase() : undefined)),
       get: (key) => records.get(key),
       async *pages(range) {
-        for (const page of records.pages(range)) yield await device.read(actor, () => page);
+        try {
+          for (const page of records.pages(range)) yield await device.read(actor, () => page);
+        } catch (error) {
+          throw storageFailure(error, "cannot read the database");
+        }
       },
       batch: (changes, { sync }) => this.#write(actor, [...changes], sync),
       clear: async ({ start, end }) => {

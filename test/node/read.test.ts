@@ -290,6 +290,21 @@ test.each(["throws", "rejects"])(
   },
 );
 
+test("a member stops if its disk fails during a query, so that clients ask another member", async () => {
+  const clock = new ManualClock();
+  const failure = new RaftError("RAFT_STORAGE_FAILED", "cannot read the database: IO error");
+  const node = await startSingleMember<string, string>(clock, {
+    ...UNUSED_METHODS,
+    query: () => Promise.reject(failure),
+  });
+  const stopped = new Promise((resolve) => node.on("error", resolve));
+
+  const error = await clock.settle(failureOf(node.read("first")));
+
+  expect(error).toMatchObject({ code: "RAFT_STORAGE_FAILED", outcome: "rejected" });
+  expect(await clock.settle(stopped)).toBe(failure);
+});
+
 test("promises of another realm are awaited in query and apply", async () => {
   const clock = new ManualClock();
   // These promises are not instances of the global `Promise`.

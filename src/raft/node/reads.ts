@@ -239,9 +239,11 @@ export class Reads<Query, Answer> {
   #onQueryFailed(read: Read<Query, Answer>, cause: unknown): void {
     if (isRaftError(cause, "RAFT_OVERLOADED"))
       return this.#fail([read], rejection(cause.code, cause.message));
-    if (!isRaftError(cause, "RAFT_CORRUPT")) return this.#fail([read], queryError(cause));
+    const isDisk = isRaftError(cause, "RAFT_STORAGE_FAILED");
+    if (!isDisk && !isRaftError(cause, "RAFT_CORRUPT"))
+      return this.#fail([read], queryError(cause));
     // Not `RAFT_QUERY_FAILED`, so that clients ask another member.
-    const error = applyError("the state of this member is damaged", cause);
+    const error = isDisk ? cause : applyError("the state of this member is damaged", cause);
     this.#fail([read], rejection(error.code, error.message, { cause }));
     this.#hooks.onDamage(error);
   }
