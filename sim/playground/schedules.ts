@@ -13,8 +13,11 @@ export const MAX_DURATION_MS = 60_000;
 const MAX_FAULTS = 200;
 const MAX_OPERATIONS = 500;
 const MAX_BURST = 2000;
-/** Maximum size of a command and of a segment of the log. */
-const MAX_BYTES = 2 ** 21;
+/** The page itself describes and draws each occurrence of a fault, and no watchdog can end that. */
+const MAX_OCCURRENCES = 1000;
+const MAX_FAULT_CHARACTERS = 1000;
+/** Maximum size of a segment of the log, and of all commands together. */
+const MAX_BYTES = 2 ** 23;
 /** Duration of a fault that lasts until the visitor ends it. */
 export const FOREVER_MS = 100_000;
 /** A run is computed this far beyond a click. */
@@ -67,7 +70,6 @@ export function calmSchedule(nodes: number): Schedule {
 /** Returns the run of a seed without its liveness phase. It ends early if it would leave no room for the visitor's clicks. */
 export function scheduleOfSeed(seed: number): Schedule {
   const whole = generate(seed, { profile: "raft" });
-
   const durationMs = Math.min(
     whole.durationMs,
     limitOf(
@@ -85,17 +87,28 @@ export function scheduleOfSeed(seed: number): Schedule {
 export function refusalOf(found: unknown): string | undefined {
   const problem = problemIn(found);
   if (problem !== undefined) return problem;
-  const { profile, liveness, durationMs, faults, operations, disk } = found as Schedule;
-  if (profile !== "raft" || liveness) return "it must have the profile raft and no liveness phase";
+  const { profile, liveness, limits, drills, nodes, founders = nodes } = found as Schedule;
+  if (profile !== "raft" || liveness || limits !== undefined || drills !== undefined)
+    return "it must have the profile raft, without a liveness phase, limits and drills";
+  // Other values would make the checker blame correct code.
+  if (!Number.isInteger(founders) || founders < 1) return "founders must be a whole number from 1";
+  return excessOf(found as Schedule);
+}
+
+function excessOf({ durationMs, faults, operations, disk }: Schedule): string | undefined {
   if (!(durationMs >= 1 && durationMs <= MAX_DURATION_MS))
     return `a run lasts at most ${MAX_DURATION_MS / 1000} simulated seconds`;
   if (faults.length > MAX_FAULTS) return `a run has at most ${MAX_FAULTS} faults`;
   if (operations.length > MAX_OPERATIONS) return `a run has at most ${MAX_OPERATIONS} calls`;
   if (faults.some((fault) => burstOf(fault) > MAX_BURST))
     return `a fault makes at most ${MAX_BURST} calls at once`;
-  const sizes = [disk.segmentBytes, ...operations.map(({ bytes = 0 }) => bytes)];
-  if (sizes.every((bytes) => bytes <= MAX_BYTES)) return undefined;
-  return `commands and segments have at most ${MAX_BYTES} bytes`;
+  if (totalOf(faults.map(({ when }) => (when.type === "on" ? when.times : 1))) > MAX_OCCURRENCES)
+    return `the faults of a run happen at most ${MAX_OCCURRENCES} times`;
+  if (faults.some((fault) => JSON.stringify(fault).length > MAX_FAULT_CHARACTERS))
+    return `a fault has at most ${MAX_FAULT_CHARACTERS} characters`;
+  if (Math.max(disk.segmentBytes, totalOf(operations.map(({ bytes = 0 }) => bytes))) > MAX_BYTES)
+    return `a segment, and all commands together, have at most ${MAX_BYTES} bytes`;
+  return undefined;
 }
 
 /** Returns the schedule with a click at `atMs`, and without all later actions. The events before `atMs` stay the same. */
@@ -181,6 +194,11 @@ function pastOf(fault: Fault, atMs: number, isEnded: boolean): Fault[] {
 /** Returns a time before which at most `count` of these times lie. */
 function limitOf(timesMs: readonly number[], count: number): number {
   return timesMs.toSorted((a, b) => a - b)[count] ?? Infinity;
+}
+
+/** Returns the sum of counts from a link, or `Infinity` if one of them is not a count. */
+function totalOf(counts: readonly number[]): number {
+  return counts.reduce((sum, n) => sum + (Number.isInteger(n) && n >= 0 ? n : Infinity), 0);
 }
 
 function startOf({ when }: Fault): number {

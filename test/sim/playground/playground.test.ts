@@ -117,15 +117,17 @@ describe("a click", () => {
     read: call(n2, "get"),
   };
 
+  const calm = short(withClick(calmSchedule(3), write(n1), 590));
+  let calmTrace: ReturnType<typeof traceOf> | undefined;
+
   test.each(Object.entries(clicks))(
     "the click %s and its end change the future, but not the past",
     async (_, click) => {
-      const calm = short(withClick(calmSchedule(3), write(n1), 590));
       const begun = short(withClick(calm, click, 600));
       const ended = short(withClick(begun, { type: "end", faults: [1] }, 800));
 
       const [before, between, after] = [
-        await traceOf(calm),
+        await (calmTrace ??= traceOf(calm)),
         await traceOf(begun),
         await traceOf(ended),
       ];
@@ -185,6 +187,15 @@ describe("a link", () => {
   const calm = calmSchedule(3);
   const many = (click: Click, count: number) =>
     script(calm, Object.fromEntries(Array.from({ length: count }, (_, at) => [at, click])));
+  const writesOf = (...sizes: number[]) => {
+    const { operations, ...rest } = many(write(n1), sizes.length);
+    return { ...rest, operations: operations.map((each, at) => ({ ...each, bytes: sizes[at] })) };
+  };
+  const often = { type: "on", event: "commits", fromMs: 0, untilMs: 900, times: 1e9, delayMs: 0 };
+  const withFault = (change: object) => ({
+    ...calm,
+    faults: [{ ...many(isolate(n1), 1).faults[0], ...change }],
+  });
 
   test("a link has the version, the bug, the time and the schedule, also of a seed", async () => {
     for (const schedule of [staleRead.schedule, ...[1, 2, 3, 4, 5].map(scheduleOfSeed)]) {
@@ -204,6 +215,13 @@ describe("a link", () => {
     ["61 seconds", linkTo({ ...calm, durationMs: 61_000 }), "at most 60"],
     ["201 faults", linkTo(many(crash(n1), 201)), "at most 200 faults"],
     ["501 calls", linkTo(many(write(n1), 501)), "at most 500 calls"],
+    ["limits", linkTo({ ...calm, limits: { cacheBytes: 1 } }), "profile raft"],
+    ["drills", linkTo({ ...calm, drills: ["full-disk"] }), "profile raft"],
+    ["a text as its founders", linkTo({ ...calm, founders: "x" }), "founders"],
+    ["a fault that happens without end", linkTo(withFault({ when: often })), "happen at most"],
+    ["a huge fault", linkTo(withFault({ action: { type: "x".repeat(1e5) } })), "characters"],
+    ["20 commands of 2 MB", linkTo(writesOf(...Array<number>(20).fill(2e6))), "bytes"],
+    ["sizes that cancel each other", linkTo(writesOf(2e9, -2e9)), "bytes"],
     ["a huge segment", linkTo({ ...calm, disk: { ...calm.disk, segmentBytes: 2 ** 31 } }), "bytes"],
   ])("a link with %s is refused", async (_, fragment, reason) => {
     await expect(sharedIn(fragment)).rejects.toThrow(reason);
