@@ -42,7 +42,6 @@ function optionsFor(entry: string, files: object, ...plugins: Plugin[]): BuildOp
     bundle: true,
     write: false,
     target: "es2023",
-
     legalComments: "none",
     inject: [SUBSTITUTES],
     define: { "import.meta.url": '"file:///"', FILES: JSON.stringify(JSON.stringify(files)) },

@@ -39,7 +39,7 @@ const election: Lesson = {
   schedule: script({ seed: 4, nodes: 5, durationMs: 1600 }, { 800: crash(n1) }),
   steps: [
     [
-      "Five nodes keep the same log. n1 is their leader, and says so with heartbeats, the small grey dots. The ring around each follower is its election timer. Every heartbeat winds it up again.",
+      "Five nodes keep the same log. n1 is their leader, and says so with heartbeats, the small grey dots. The ring around each follower is its election timer. Every heartbeat restarts it.",
       after(600),
       is(n1, "leader", 2),
       sends(n1, "Heartbeat"),
@@ -65,7 +65,7 @@ const election: Lesson = {
       sends(n3, "AppendEntries"),
     ],
     [
-      "The cluster works again, without n1. Your turn: restart n1 with the buttons below the nodes, or crash two more nodes and see whether the rest can elect a leader.",
+      "The cluster works again, without n1. Your turn: restart n1 with the buttons below the nodes, or crash n3 and n2 and see whether the last two can elect a leader.",
       has(n3, { commitIndex: 3 }),
       has(n2, { commitIndex: 3 }),
     ],
@@ -81,7 +81,7 @@ const replication: Lesson = {
   ),
   steps: [
     [
-      "Each row of cells is the log of one node. Entry 1 lists the members, and entry 2 is the no-op with which n1 began its term. n5 has just crashed.",
+      "Each row of cells is the log of one node. Entry 1 founds the cluster and lists its members. Entry 2 is the no-op with which n1 began its term. n5 has just crashed.",
       isDown(n5),
       has(n1, { lastIndex: 2 }),
     ],
@@ -402,7 +402,7 @@ export const staleRead: Lesson = {
       answers(n2, "ok", 4),
     ],
     [
-      "A local read on n1 gets an answer at once, with the state at entry 2. It misses w1, which had already succeeded: the read is stale.",
+      "A local read asks no other node, so n1 answers at once with its state at entry 2. That misses w1, which had already succeeded: the read is stale.",
       answers(n1, "ok", 2),
     ],
     [

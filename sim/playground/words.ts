@@ -41,6 +41,7 @@ export function callName({ id, call }: ClientOperation): string {
 
 const REASONS: Readonly<Record<string, string>> = {
   RAFT_NOT_LEADER: "the node is not the leader",
+  RAFT_NOT_ADMITTED: "the node is not a member yet",
   RAFT_STOPPED: "the node is down",
   RAFT_REPLACED: "another entry has taken its place",
 };
@@ -52,6 +53,24 @@ export function resultTexts({ call, outcome, index, error = "" }: ClientOperatio
   if (outcome === "ok") return [isWrite ? "succeeds" : `sees entry ${index}`];
   if (outcome === "rejected") return ["is rejected", REASONS[error] ?? error];
   return ["gets no answer", isWrite ? "it may still take effect" : error];
+}
+
+/** Names of the properties that a student meets. Those with capitals are in figure 3 of the paper. */
+const PROPERTIES: Readonly<Record<string, string>> = {
+  S1: "Election Safety",
+  S2: "one vote per term",
+  S4: "Log Matching",
+  S7: "Leader Completeness",
+  S8: "State Machine Safety",
+  S9: "the commit rule",
+  S10: "store first, then answer",
+  S19: "linearizable reads",
+  S26: "recovery from the disk",
+};
+
+export function caughtText(property: string): string {
+  const name = PROPERTIES[property];
+  return `Caught: property ${property}${name === undefined ? "" : ` (${name})`} is violated`;
 }
 
 export type Sent = Extract<TraceEvent, { type: "send" }>;

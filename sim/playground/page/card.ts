@@ -23,7 +23,7 @@ const FREE_PLAY =
   "Click a node, then send it a write or crash it. Click a link to cut it. You can drag the time back and act differently: that drops your later actions.";
 
 const RANDOM =
-  "The simulator tests quorate with runs like this one: a seed chooses the nodes, the calls and the faults. Its links are fast, so choose “1000× slower” to see the messages.";
+  "The simulator tests quorate with runs like this one: a seed chooses the nodes, the calls and the faults. Drag the time to a coloured bar to find a leader. The links are fast, so choose “1000× slower” to see the messages.";
 
 /** Returns a function that shows the card. */
 export function cardView(player: Player, { bugs }: PageData): () => void {

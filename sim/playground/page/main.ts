@@ -54,6 +54,7 @@ function open(scene: Scene, timeUs?: number): void {
   player.open(scene, timeUs);
   select("#lessons").value = scene.lesson?.id ?? "";
   select("#bugs").value = scene.bug?.id ?? "";
+  if (scene.seed !== undefined) input("#seed").valueAsNumber = scene.seed;
 }
 
 function act(click: Click | undefined): void {

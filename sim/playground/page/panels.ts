@@ -5,6 +5,7 @@ import { idOf } from "../../schedule/schedule.ts";
 import { termIn } from "../picture.ts";
 import type { Picture } from "../picture.ts";
 import type { NodeState } from "../recording.ts";
+import { caughtText } from "../words.ts";
 import { colourOf } from "./cluster.ts";
 import type { Player } from "./player.ts";
 
@@ -100,7 +101,7 @@ export function showVerdict(player: Player): void {
       /\b\d+\.\d+\b/.exec(text)?.[0].replace(/(.*)\.(.*)/, "Entry $& has index $1 and term $2. ") ??
       "";
     return [
-      make("b", "", `Caught: property ${violation.property} is violated`),
+      make("b", "", caughtText(violation.property)),
       make("p", "sentence", `${text}.`),
       make("p", "", hint + harm),
     ];

@@ -109,7 +109,8 @@ test.each(BUGS)(
     expect(await page.locator("#code ins").count()).toBeGreaterThan(0);
 
     await press(page, "Run with the bug");
-    const [, property] = /property (\w+) is violated/.exec(await page.innerText("#verdict")) ?? [];
+    const [, property] =
+      /property (\w+) \(.+\) is violated/.exec(await page.innerText("#verdict")) ?? [];
     expect(brokenBy(id)).toContain(property);
     expect(await (await visit(browser, await share(page))).innerText("#verdict")).toContain(
       property,

@@ -12,7 +12,9 @@ test("the page stops at a bug, passes without it, and follows a click", async ({
   const page = await visit(browser, "bug=E03");
 
   await press(page, "Run with the bug");
-  expect(await page.innerText("#verdict")).toContain("n3 leads term 3 without entry 3.2");
+  expect(await page.innerText("#verdict")).toMatch(
+    /Leader Completeness[^]*n3 leads term 3 without entry 3\.2/,
+  );
 
   await page.getByLabel("The bug is on").uncheck();
   const correct = await hashIn(page);
