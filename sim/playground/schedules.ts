@@ -87,11 +87,9 @@ export function scheduleOfSeed(seed: number): Schedule {
 export function refusalOf(found: unknown): string | undefined {
   const problem = problemIn(found);
   if (problem !== undefined) return problem;
-  const { profile, liveness, limits, drills, nodes, founders = nodes } = found as Schedule;
+  const { profile, liveness, limits, drills } = found as Schedule;
   if (profile !== "raft" || liveness || limits !== undefined || drills !== undefined)
     return "it must have the profile raft, without a liveness phase, limits and drills";
-  // Other values would make the checker blame correct code.
-  if (!Number.isInteger(founders) || founders < 1) return "founders must be a whole number from 1";
   return excessOf(found as Schedule);
 }
 

@@ -54,7 +54,7 @@ function shapeProblem(name: string, found: unknown, model: unknown): string | un
 
 /** Returns the first invalid value of a schedule whose types are correct. */
 function problemOf(found: unknown): string | undefined {
-  const { nodes, operations, faults, disk, limits = {}, drills = [] } = found as Schedule;
+  const { nodes, founders = nodes, operations, faults, disk, limits = {}, drills = [] } = found as Schedule;
   const isLimit = ([name, value]: [string, unknown]): boolean =>
     Object.hasOwn(USUAL_LIMITS, name) && Number.isSafeInteger(value) && Number(value) >= 0;
   if (kindOf(limits) !== "object" || !Object.entries(limits).every(isLimit))
@@ -63,6 +63,7 @@ function problemOf(found: unknown): string | undefined {
     return `drills must be a list of some of ${DRILL_NAMES.join(", ")}`;
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 7)
     return `nodes must be a whole number from 1 to 7, not ${nodes}`;
+  if (!Number.isInteger(founders) || founders < 1) return "founders must be a whole number from 1";
   const unknown = operations.findIndex(({ type }) => !OPERATION_TYPES.includes(type));
   if (unknown >= 0)
     return `operations[${unknown}].type must be one of ${OPERATION_TYPES.join(", ")}`;
