@@ -34,7 +34,7 @@ export class Lab {
   readonly simulation: Simulation;
   /** The address of this node drops the packets of clients, until the end of the round. */
   silent: SimProcess | undefined;
-  /** Whether all nodes restart after this round, so that they forget their patience. */
+  /** Whether all nodes restart before the next round, so that they forget their patience. */
   restartsAll = false;
   readonly #clock: SimClock;
   readonly #rng: Rng;
@@ -151,6 +151,7 @@ export class Lab {
     simulation.network.heal();
     [this.silent, this.restartsAll] = [undefined, false];
     for (const { slot } of simulation.processes) simulation.start(slot);
+    await this.until(() => simulation.leader() !== undefined);
     await this.sleep(REST_MS + this.#rng.below(500));
   }
 

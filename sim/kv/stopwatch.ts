@@ -94,8 +94,11 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       "a pause of 200 ms and a later freeze of the leader",
       2 * 250 + 200,
       async (lab) => {
-        lab.leader.pauseUntil(1000 * (lab.now + 200));
-        await lab.sleep(1000);
+        // Only the paused leader and its successor learn of a pause that has caused an election.
+        for (let pauses = lab.followers.length / 2; pauses > 0; pauses -= 1) {
+          lab.leader.pauseUntil(1000 * (lab.now + 200));
+          await lab.sleep(1000);
+        }
         lab.restartsAll = true;
         freeze(lab);
       },
@@ -292,6 +295,8 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
   for (const name of schedule.drills ?? []) {
     const drill = DRILLS[name];
     const times: number[] = [];
+    // The faults of the last drill may have made some nodes patient.
+    lab.restartsAll = name !== schedule.drills?.[0];
     while (times.length < ROUNDS && safety.violation === undefined) {
       const timeMs = await runRound(lab, drill);
       const text = `${drill.subject} is ${Math.round(timeMs)} ms`;

@@ -32,7 +32,8 @@ const HARSH = {
   lockWaiters: [1, 2],
   subscriptions: [1],
   schedules: [1, 2],
-  conflicts: [2, 3],
+  // A call needs three to get its turn next to a steady writer.
+  conflicts: [3],
   machineCalls: [2, 4],
   viewsLength: [100, 2000],
 } as const;
