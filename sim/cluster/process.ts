@@ -352,9 +352,10 @@ export class SimProcess {
         if (incarnation.actor.isAlive) hooks.onCapture(this);
       },
       onRestore: () => {
-        const applying = incarnation.node?.state.applying ?? 0;
-        return (chunks, index = applying) => {
-          // A repair restores a state outside of the log, so its index is unknown here.
+        const { applying = 0, snapshot } = incarnation.node?.state ?? {};
+        // A repair restores a state outside of the log, while entries can wait to be applied. Its index is unknown here.
+        const known = applying <= (snapshot?.lastIncluded.index ?? 0) ? applying : 0;
+        return (chunks, index = known) => {
           if (incarnation.actor.isAlive && index > 0)
             hooks.onSnapshot(this, "restored", index, chunks);
         };
