@@ -14,6 +14,9 @@ import type { StoreModel } from "./store-model.ts";
 /** Hostile clients also choose lifetimes of more than this many milliseconds, which no run outlasts. */
 const LONG_MS = 23 * 3_600_000;
 
+/** A tour that a fault has ended can leave a lease of this many milliseconds, which outlasts the rest at the end of a run. */
+const LONG_LEASE_MS = 60_000;
+
 export class LeaseChecks {
   readonly #ghost: Ghost;
   /** Highest difference between cluster time and the fastest clock that leases allow, in milliseconds. */
@@ -49,7 +52,7 @@ export class LeaseChecks {
   /** Checks that all leases and keys that can expire have done so. */
   checkRest({ locks, ends }: StoreModel): void {
     const leases = locks.leases
-      .filter(({ ttlMs }) => ttlMs < LONG_MS)
+      .filter(({ ttlMs }) => ttlMs < LONG_LEASE_MS)
       .map(({ id }) => `lease ${id}`);
     const keys = [...ends].flatMap(([key, end]) =>
       "time" in end && end.time < LONG_MS ? key : [],
