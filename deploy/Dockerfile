@@ -1,5 +1,5 @@
-# An image with the command "quorate". Build it in a folder with exactly one quorate-*.tgz. "npm pack quorate" downloads that file, and
-# "npm ci && npm pack" creates it in the repository:
+# An image with the command "quorate". Build it in a folder with exactly one quorate-*.tgz. "npm ci && npm pack" creates that file in
+# the repository:
 #
 #   docker build --file PATH/TO/deploy/Dockerfile --tag quorate:0.3.0 .
 #

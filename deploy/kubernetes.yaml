@@ -6,6 +6,14 @@
 # The network policy at the end also admits only pods of the same namespace; not every Kubernetes network enforces it. For certificates
 # instead of the secret, which need the lines with #TLS, see docs/kubernetes.md#certificates.
 
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quorate
+data:
+  # The names of revoked tokens and certificates, one per line: see docs/security.md#revoke-a-name.
+  revoked: ""
+---
 # Gives each pod a name, for example quorate-0.quorate, even before it is ready.
 apiVersion: v1
 kind: Service
@@ -44,6 +52,7 @@ spec:
             - --listen=0.0.0.0:7000
             - --health=0.0.0.0:7001
             - --data=/data/$(POD_NAME)
+            - --revoked-file=/config/revoked
             - --secret-file=/credentials/secret
             #TLS - --tls-cert=/credentials/tls.crt
             #TLS - --tls-key=/credentials/tls.key
@@ -62,6 +71,8 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: credentials, mountPath: /credentials }
+            - { name: config, mountPath: /config }
+            - { name: tmp, mountPath: /tmp }
           # An update restarts the next pod when this one has received all that it has missed.
           readinessProbe:
             httpGet: { path: /readyz, port: health }
@@ -75,17 +86,32 @@ spec:
           # A leader that gets no processor time is replaced.
           resources:
             requests: { cpu: 500m, memory: 1Gi }
+            limits: { memory: 2Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            readOnlyRootFilesystem: true
       # Writes what is pending and hands over the leadership, usually within a second.
       terminationGracePeriodSeconds: 30
-      securityContext: { runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000 }
-      # Members on the same machine would fail together.
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        seccompProfile: { type: RuntimeDefault }
+      # Members on the same machine would fail together. With fewer than three machines, a pod waits.
       topologySpreadConstraints:
         - maxSkew: 1
+          minDomains: 3
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels: { app: quorate }
-      volumes: [{ name: credentials, secret: { secretName: quorate } }]
+      volumes:
+        - { name: credentials, secret: { secretName: quorate } }
+        - { name: config, configMap: { name: quorate } }
+        - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -113,3 +139,6 @@ spec:
     matchLabels: { app: quorate }
   ingress:
     - from: [{ podSelector: {} }]
+    # Set the namespace of your Prometheus.
+    - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
+      ports: [{ port: health }]

@@ -7,7 +7,14 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
-import { quorate, startMember, temporaryFolder, TIMING } from "./support.ts";
+import {
+  clusterArguments,
+  Program,
+  quorate,
+  startMember,
+  temporaryFolder,
+  TIMING,
+} from "./support.ts";
 import type { Ended, Member } from "./support.ts";
 
 const MINUTE = 60_000;
@@ -37,11 +44,28 @@ describe("the documented commands for machines", () => {
 
   test("the systemd unit and the container start a member with the documented command", () => {
     const unit = textOf("deploy/quorate.service").replaceAll(/\\\n\s*/g, "");
-    expect(/^ExecStart=(.*)$/m.exec(unit)?.[1]).toBe(start);
+    expect(/^ExecStart=(.*)$/m.exec(unit)?.[1]).toBe(
+      `${start} --revoked-file /etc/quorate.revoked`,
+    );
     const image = textOf("deploy/Dockerfile").replaceAll(/\\\n#\s*/g, "");
     const inContainer = `quorate ${/ docker run .* quorate:\S+ (.*)$/m.exec(image)?.[1]}`;
     expect(inContainer.replace("/data", "/var/lib/quorate")).toBe(start);
   });
+
+  test.runIf(process.platform === "linux")(
+    "a reload does not end a member that has just started",
+    async () => {
+      const [args = []] = clusterArguments(await temporaryFolder(), await freeBasePort(1), ["n1"]);
+      const [, reload = ""] =
+        /^ExecReload=sh -c '(.*)'$/m.exec(textOf("deploy/quorate.service")) ?? [];
+      const member = new Program(...args);
+      const env = { ...process.env, MAINPID: String(member.pid) };
+      await promisify(execFile)("sh", ["-c", reload.replaceAll("$$", "$")], { env });
+      await member.shows(/ leader in term /);
+      member.signal("SIGTERM");
+      expect(await member.ended).toMatchObject({ code: 0 });
+    },
+  );
 
   test(
     "a cluster grows, shrinks, moves and survives lost disks with the documented commands",
@@ -154,6 +178,8 @@ class Pods {
     this.#manifest = manifest.replaceAll(/^ *#.*\n/gm, "");
     mkdirSync(join(folder, "data"));
     mkdirSync(join(folder, "tmp"));
+    mkdirSync(join(folder, "config"));
+    writeFileSync(join(folder, "config/revoked"), "");
     const variables = /name: (QUORATE_\w+)[,\s]+value: ([^\s}]+)/g;
     for (const [, name = "", value = ""] of this.#manifest.matchAll(variables))
       vi.stubEnv(name, this.#local(value));
@@ -255,7 +281,7 @@ class Pods {
         /quorate-(\d)\.quorate:7000/g,
         (_, at) => `127.0.0.1:${this.#basePort + Number(at)}`,
       )
-      .replaceAll(/\/(?:data|tmp|credentials)\//g, (folder) => join(this.#folder, folder))
+      .replaceAll(/\/(?:data|tmp|credentials|config)\//g, (folder) => join(this.#folder, folder))
       .replace(/^quorate\.backup$/, join(this.#folder, "quorate.backup"));
   }
 }

@@ -109,6 +109,7 @@ export class Events {
       term,
       commitIndex,
       lastApplied,
+      voters: configurationOf(raft.state).voters.length,
     });
   }
 

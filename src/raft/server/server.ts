@@ -21,6 +21,7 @@ import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
+import { requestsChannel } from "../util/channels.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { Guard } from "./authorization.ts";
 import type { CommandRights } from "./authorization.ts";
@@ -179,6 +180,7 @@ const NO_ROOM_FOR_RESULT = new RaftError("RAFT_OVERLOADED", UNREAD, { outcome: "
 
 /** State that all client connections of a host share. */
 interface SharedState {
+  readonly member: string;
   /** The open connections. They share one listener, because an emitter warns if it has many. */
   readonly connections: Set<{ sendCluster(): void }>;
   readonly writes: TrafficMeter;
@@ -191,6 +193,10 @@ interface SharedState {
   queryBytes: number;
   /** When the node has last shown for a ping that it takes part in the cluster. */
   pongAt: number;
+  /** Number of failed requests by error code. */
+  readonly errors: Record<string, number>;
+  /** Whether an event for monitoring follows the running code. */
+  isReportDue: boolean;
 }
 
 const sharedStates = new WeakMap<object, SharedState>();
@@ -297,6 +303,7 @@ export class ClientServer<Query, Result, Answer>
     this.#reader.hasGone = true;
     for (const end of this.#reader.onGone) end();
     this.#backup.end();
+    this.#report();
   }
 
   onDrained(): void {
@@ -505,6 +512,18 @@ export class ClientServer<Query, Result, Answer>
     );
   }
 
+  /** Publishes one event for all responses that are given together. */
+  #report(): void {
+    const shared = this.#shared;
+    if (!requestsChannel.hasSubscribers || shared.isReportDue) return;
+    shared.isReportDue = true;
+    this.#options.clock.soon(() => {
+      shared.isReportDue = false;
+      const { member, connections, errors } = shared;
+      requestsChannel.publish({ member, clients: connections.size, errors, ...trafficOf(shared) });
+    });
+  }
+
   #refusal(): RaftError | undefined {
     if (this.#outstanding >= this.#maxOutstanding) {
       return rejection(
@@ -516,18 +535,26 @@ export class ClientServer<Query, Result, Answer>
   }
 
   #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
+    const { errors } = this.#shared;
+    if (response.type === "failed")
+      errors[response.error.code] = (errors[response.error.code] ?? 0) + 1;
+    this.#report();
     this.#outbox.add(response, bytes);
     const isDeaf = this.#outbox.heldBack > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited;
     if (isDeaf && !this.#closed) this.#connection.close();
   }
 }
 
-function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): SharedState {
+function sharedStateOf(
+  host: Pick<ClientHost<unknown>, "on" | "status">,
+  clock: Clock,
+): SharedState {
   const known = sharedStates.get(host);
   if (known !== undefined) return known;
   const connections: SharedState["connections"] = new Set();
   const [writes, reads] = [new TrafficMeter(clock), new TrafficMeter(clock)];
   const state = {
+    member: host.status().id,
     connections,
     writes,
     reads,
@@ -536,6 +563,8 @@ function sharedStateOf(host: Pick<ClientHost<unknown>, "on">, clock: Clock): Sha
     waiting: 0,
     queryBytes: 0,
     pongAt: -Infinity,
+    errors: {},
+    isReportDue: false,
   };
   sharedStates.set(host, state);
   host.on("members", () => {

@@ -34,7 +34,7 @@ export async function writeBackup(
     const file = await open(temporary, "w", PRIVATE_FILE);
     let size = 0;
     try {
-      for await (const block of encodeBlocks(bodiesOf(backup))) {
+      for await (const block of encodeBackup(backup)) {
         await file.appendFile(block);
         size += block.length;
       }
@@ -70,6 +70,11 @@ export async function readBackup(path: string): Promise<Backup> {
   return { createdAt, index, term, time, stateMachine, chunks: chunksIn(path) };
 }
 
+/** Returns the bytes of the file of a backup, for a pipe or an upload. */
+export function encodeBackup(backup: Backup): AsyncIterable<Uint8Array> {
+  return encodeBlocks(bodiesOf(backup));
+}
+
 async function* bodiesOf(backup: Backup): AsyncGenerator<Uint8Array> {
   const { createdAt, index, term, time, stateMachine, chunks } = backup;
   yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine]);
@@ -85,7 +90,8 @@ function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   throw new RaftError("RAFT_FORMAT_VERSION", `the backup ${path} ${problem}`);
 }
 
-async function* chunksIn(path: string): AsyncGenerator<Uint8Array> {
+/** Yields the state in the file of a backup. */
+export async function* chunksIn(path: string): AsyncGenerator<Uint8Array> {
   let isHeader = true;
   for await (const bytes of blocksIn(path)) {
     if (!isHeader) yield bytes;

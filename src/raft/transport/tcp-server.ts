@@ -26,6 +26,8 @@ export interface TcpServerOptions {
    * closed when its time is over. Rejects if the handshake fails.
    */
   onSocket(socket: Socket, keep: () => void): Promise<void>;
+  /** Called for each handshake that fails, also if it is not logged. */
+  onRefusal(): void;
   /** Returns whether the problem was logged. */
   onProblem(remoteHost: string, problem: string): boolean;
 }
@@ -143,6 +145,7 @@ export class TcpServer {
   }
 
   #warn(host: string, problem: string): void {
+    this.#options.onRefusal();
     const now = this.#options.clock.now();
     if (now - this.#warnings.since >= 60_000) this.#warnings = { count: 0, since: now };
     if (this.#warnings.count < MAX_WARNINGS_PER_MINUTE && this.#options.onProblem(host, problem))

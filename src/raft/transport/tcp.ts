@@ -37,7 +37,7 @@ import { memberCredentialRules, Security } from "./authentication.ts";
 import type { MemberCredentials } from "./authentication.ts";
 import { expiryOf } from "./tls.ts";
 import type { Timer } from "../interfaces/clock.ts";
-import { certificateChannel } from "../util/channels.ts";
+import { certificateChannel, refusalChannel } from "../util/channels.ts";
 import type {
   Connection,
   ConnectionHandler,
@@ -147,6 +147,7 @@ export class TcpTransport implements Transport {
       maxPending: this.#limits.pending,
       clock: context.clock,
       onSocket: (socket, keep) => this.#accept(socket, ours, keep),
+      onRefusal: () => refusalChannel.publish({ member: context.name }),
       onProblem: (host, problem) => log.warn(host, `connections from ${host}: ${problem}`),
     });
     await this.#server.listen();

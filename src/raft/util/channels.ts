@@ -6,6 +6,9 @@
 import { channel } from "node:diagnostics_channel";
 import type { LogIndex, Role, Term } from "../core/types.ts";
 
+/** The number of answered writes and reads, and the time in milliseconds for which all of them have waited. */
+type Traffic = Readonly<Record<"writes" | "writeMs" | "reads" | "readMs", number>>;
+
 /** The events by the name of their channel. `member` is the name of the member that reports the event. */
 export interface MonitoringEvents {
   /** The role or the term of a member has changed. An election begins when a member becomes a candidate. */
@@ -20,7 +23,19 @@ export interface MonitoringEvents {
     readonly term: Term;
     readonly commitIndex: LogIndex;
     readonly lastApplied: LogIndex;
+    /** Number of voters in its configuration. */
+    readonly voters: number;
   };
+  /** A member has answered clients, or one has come or gone. All numbers but `clients` are totals since its start. */
+  readonly "quorate:requests": Traffic & {
+    readonly member: string;
+    /** Number of open connections of clients. */
+    readonly clients: number;
+    /** Number of requests that have failed, by error code. Clients repeat most of them. */
+    readonly errors: Readonly<Record<string, number>>;
+  };
+  /** A member has closed a connection because its handshake has failed, for example with a wrong secret. */
+  readonly "quorate:refusal": { readonly member: string };
   /** A record of the log is on the disk. It has everything that was waiting when the write began. */
   readonly "quorate:sync": {
     readonly member: string;
@@ -96,6 +111,8 @@ interface EventChannel<Name extends keyof MonitoringEvents> {
 
 export const roleChannel: EventChannel<"quorate:role"> = channel("quorate:role");
 export const turnChannel: EventChannel<"quorate:turn"> = channel("quorate:turn");
+export const requestsChannel: EventChannel<"quorate:requests"> = channel("quorate:requests");
+export const refusalChannel: EventChannel<"quorate:refusal"> = channel("quorate:refusal");
 export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync");
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");
 export const clockChannel: EventChannel<"quorate:clock"> = channel("quorate:clock");

@@ -8,7 +8,11 @@ import type { Transport } from "../../raft/interfaces/transport.ts";
 import { kvStore } from "../member/index.ts";
 import { machinesIn } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
-import { readQueueMetrics, readTwoPhaseMetrics } from "../metrics/queues-and-two-phase.ts";
+import {
+  readBackupMetric,
+  readQueueMetrics,
+  readTwoPhaseMetrics,
+} from "../metrics/queues-and-two-phase.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import type { MemberOptions } from "../../raft/node/options.ts";
 import { fileStorage } from "../../raft/storage/file-storage.ts";
@@ -127,6 +131,8 @@ function adviceFor(error: unknown): string {
 /** Returns the metrics that are read from the store, without those that cannot be read at the moment. The health server shares them. */
 async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
   if (member.status().role !== "leader") return "";
-  const texts = [readQueueMetrics, readTwoPhaseMetrics].map((read) => read(member).catch(() => ""));
+  const texts = [readQueueMetrics, readTwoPhaseMetrics, readBackupMetric].map((read) =>
+    read(member).catch(() => ""),
+  );
   return (await Promise.all(texts)).join("");
 }

@@ -1,6 +1,8 @@
 /** Exports of `quorate/metrics`: metrics for Prometheus, and the types of the events from which they are made. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { getHeapStatistics } from "node:v8";
+import { version } from "../../raft/util/version.ts";
 import type { KvJobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
@@ -56,6 +58,32 @@ export class Metrics {
     "counter",
     "quorate_proposals_total",
     "Commands that the member has added to the log as the leader.",
+  );
+  readonly #voters = new Metric(
+    "gauge",
+    "quorate_voters",
+    "Voters in the configuration of the member.",
+  );
+  readonly #clients = new Metric("gauge", "quorate_clients", "Open connections of clients.");
+  readonly #requests = new Metric(
+    "counter",
+    "quorate_requests_total",
+    "Writes and reads of clients that the member has answered.",
+  );
+  readonly #requestTime = new Metric(
+    "counter",
+    "quorate_request_seconds_total",
+    "Time for which the writes and reads of clients have waited on the member.",
+  );
+  readonly #errors = new Metric(
+    "counter",
+    "quorate_request_errors_total",
+    "Requests of clients that have failed on the member, by error code.",
+  );
+  readonly #refusals = new Metric(
+    "counter",
+    "quorate_refused_connections_total",
+    "Connections that were closed because their handshake has failed.",
   );
   readonly #turns = new Histogram(
     "quorate_turn_duration_seconds",
@@ -147,14 +175,20 @@ export class Metrics {
   );
   /** The labels by member, so that frequent events share them. */
   readonly #labels = new Map<string, Labels>();
+  /** The last totals of each member. They change too often to be converted each time. */
+  readonly #traffic = new Map<string, MonitoringEvents["quorate:requests"]>();
   readonly #listeners: Listeners = {
     "quorate:role": ({ member, role }) => {
       if (role === "candidate") this.#started.add({ member });
       if (role === "leader") this.#won.add({ member });
       this.#leader.set({ member }, Number(role === "leader"));
     },
-    "quorate:turn": ({ member, durationMs, proposals, role, term, commitIndex, lastApplied }) => {
+    "quorate:turn": (event) => {
+      const { member, durationMs, proposals, role, term, commitIndex, lastApplied } = event;
       const labels = this.#labelsOf(member);
+      this.#voters.set(labels, event.voters);
+      // A rate shows no rise from a counter that did not exist before.
+      this.#refusals.add(labels, 0);
       this.#turns.observe(labels, durationMs / 1000);
       this.#proposals.add(labels, proposals);
       this.#leader.set(labels, Number(role === "leader"));
@@ -162,13 +196,15 @@ export class Metrics {
       this.#commit.set(labels, commitIndex);
       this.#applied.set(labels, lastApplied);
     },
+    "quorate:requests": (event) => this.#traffic.set(event.member, event),
+    "quorate:refusal": ({ member }) => this.#refusals.add({ member }),
     "quorate:sync": ({ member, durationMs, bytes }) => {
       const labels = this.#labelsOf(member);
       this.#syncs.observe(labels, durationMs / 1000);
       this.#written.add(labels, bytes);
     },
     "quorate:disk": ({ member, usedBytes, freeBytes, roomBytes }) => {
-      this.#room.set({ member }, roomBytes);
+      this.#room.set({ member }, Math.max(0, roomBytes));
       this.#used.set({ member }, usedBytes);
       this.#free.set({ member }, freeBytes);
     },
@@ -198,7 +234,22 @@ export class Metrics {
 
   /** Returns all metrics in the text format of Prometheus. */
   text(): string {
+    for (const [member, { clients, errors, ...totals }] of this.#traffic) {
+      this.#clients.set({ member }, clients);
+      for (const type of ["write", "read"] as const) {
+        this.#requests.set({ member, type }, totals[`${type}s`]);
+        this.#requestTime.set({ member, type }, totals[`${type}Ms`] / 1000);
+      }
+      for (const [code, count] of Object.entries(errors)) this.#errors.set({ member, code }, count);
+    }
     return [
+      ...processMetrics(),
+      this.#voters,
+      this.#clients,
+      this.#requests,
+      this.#requestTime,
+      this.#errors,
+      this.#refusals,
       this.#started,
       this.#won,
       this.#leader,
@@ -241,4 +292,16 @@ export class Metrics {
   get #entries(): readonly (readonly [string, (event: unknown) => void])[] {
     return Object.entries(this.#listeners) as [string, (event: unknown) => void][];
   }
+}
+
+function processMetrics(): readonly Metric[] {
+  const build = new Metric("gauge", "quorate_build_info", "The versions of quorate and of Node.");
+  build.set({ version: version(), node: process.versions.node }, 1);
+  const help = "Memory of the process, and the heap of the thread that counts, with its limit.";
+  const memory = new Metric("gauge", "quorate_memory_bytes", help);
+  const heap = getHeapStatistics();
+  memory.set({ type: "resident" }, process.memoryUsage.rss());
+  memory.set({ type: "heap" }, heap.used_heap_size);
+  memory.set({ type: "heap-limit" }, heap.heap_size_limit);
+  return [build, memory];
 }

@@ -8,7 +8,7 @@ import type { StoreCalls } from "../client/calls.ts";
 import { readDecided } from "../two-phase/records.ts";
 import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
 import type { RangeQuery } from "../protocol/keys.ts";
-import type { KvRangeAnswer } from "../protocol/results.ts";
+import type { KvGetAnswer, KvRangeAnswer } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { sharedWork } from "../util/shared-work.ts";
@@ -43,6 +43,16 @@ export async function readQueueMetrics(member: StoreMember): Promise<string> {
     finished.set({ queue: queue.name }, queue.finished);
   }
   return `${jobs.toString()}${finished.toString()}${workers.toString()}`;
+}
+
+/** Returns the time that `quorate backup` has noted in the store, or 0. */
+export async function readBackupMetric(member: StoreMember): Promise<string> {
+  const { answer } = await member.read({ type: "get", key: "_backup" }, { consistency: "local" });
+  const { value } = (answer as KvGetAnswer).found ?? {};
+  const help = "Time of the last backup, in seconds since 1970. 0 if there was none.";
+  const time = new Metric("gauge", "quorate_backup_timestamp_seconds", help);
+  time.set({}, typeof value === "number" ? value / 1000 : 0);
+  return time.toString();
 }
 
 /** Maximum number of transactions that are counted. */

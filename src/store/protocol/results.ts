@@ -139,7 +139,7 @@ export interface KvEntry<Value = StoredValue> extends VersionedValue<Value>, Lif
 }
 
 /** The answer to a `GetQuery`. */
-interface KvGetAnswer extends Lifetime {
+export interface KvGetAnswer extends Lifetime {
   readonly type: "get";
   /** `undefined` if the key does not exist. */
   readonly found: VersionedValue | undefined;

@@ -157,7 +157,7 @@ function ok(previous: VersionedValue | undefined): KvOperationResult {
 }
 
 /** The reason why a key expires. It has either a deadline or a lease. */
-interface KeyExpiry {
+export interface KeyExpiry {
   /** The first cluster time at which the key has expired. */
   readonly deadline: number | undefined;
   readonly lease: LogIndex | undefined;

@@ -1,9 +1,14 @@
-/** Exports of `quorate/admin`, for tools that work with the data of stopped members: backup files, recovery, and the log. */
+/** Exports of `quorate/admin`, for tools that work with the data of a cluster: backup files, exports, recovery, and the log. */
 
-export { readBackup, writeBackup } from "../../raft/storage/backup-file.ts";
+export { encodeBackup, readBackup, writeBackup } from "../../raft/storage/backup-file.ts";
 export type { Backup } from "../../raft/interfaces/state-machine.ts";
 export { readLog, verifyLog } from "./log.ts";
 export type { DescribedEntry, LogContent, LogRange, LogVerdict } from "./log.ts";
 export type { Damage } from "../../raft/storage/log/inspection.ts";
 export { foundCluster, Survivor } from "./recovery.ts";
 export type { Founder, SurvivorIdentity } from "./recovery.ts";
+export { checkBackup, exportBackup } from "./export.ts";
+export type { BackupSummary, ExportOptions } from "./export.ts";
+export type { ExportCounts } from "./lines.ts";
+export { importFile } from "./import.ts";
+export type { ImportCounts, ImportOptions } from "./import.ts";

@@ -12,7 +12,7 @@ if (!Object.hasOwn(PROGRAMS, process.argv[2] ?? "")) process.umask(0o077);
 
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   // The reader of the output has ended early, like `head` does.
-  if (error.code === "EPIPE") process.exit(0);
+  if (error.code === "EPIPE") process.exit();
   printError(`cannot write to standard output: ${error.message}`);
   process.exit(1);
 });

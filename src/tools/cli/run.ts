@@ -89,6 +89,18 @@ export const COMMANDS: Readonly<
     "write the state of a cluster to a file",
     async () => (await import("./commands/backup.ts")).backup,
   ],
+  "check-backup": [
+    "check a backup without restoring it",
+    async () => (await import("./commands/backup.ts")).check,
+  ],
+  export: [
+    "write keys, jobs and schedules as JSON Lines",
+    async () => (await import("./commands/export.ts")).exportData,
+  ],
+  import: [
+    "read an export into a running cluster",
+    async () => (await import("./commands/export.ts")).importData,
+  ],
   restore: [
     "create a new cluster from a backup",
     async () => (await import("./commands/backup.ts")).restore,

@@ -6,6 +6,7 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import type { EventEmitter } from "node:events";
 import { styleText } from "node:util";
 import { visible } from "../../raft/util/logging.ts";
@@ -34,6 +35,27 @@ export function printLog(line: string): void {
 export function printValue(text: string): void {
   if (process.stdout.isTTY) print(text);
   else process.stdout.write(`${text}\n`);
+}
+
+/** Writes data unchanged to a pipe or a file, as fast as it is read. Returns its length. The process fails if the reader ends early. */
+export async function writeAll(chunks: AsyncIterable<Uint8Array | string>): Promise<number> {
+  const { exitCode } = process;
+  let length = 0;
+  process.exitCode = 1;
+  for await (const chunk of chunks) {
+    length += chunk.length;
+    const isText = typeof chunk === "string" && process.stdout.isTTY;
+    if (!process.stdout.write(isText ? forTerminal(chunk) : chunk))
+      await once(process.stdout, "drain");
+  }
+  await new Promise((resolve) => process.stdout.write("", resolve));
+  process.exitCode = exitCode;
+  return length;
+}
+
+/** Shows how far a command has come, if the standard error is a terminal. The empty text removes the line. */
+export function showProgress(text: string): void {
+  if (process.stderr.isTTY) process.stderr.write(`\r${ESCAPE}[K${text}`);
 }
 
 /** Replaces the current line of a terminal. */
@@ -94,4 +116,17 @@ export function abortOn(...events: readonly (NodeJS.Signals | "disconnect")[]): 
   const emitter: EventEmitter = process;
   for (const event of events) emitter.on(event, () => controller.abort());
   return controller.signal;
+}
+
+/** Calls `work` with a signal that aborts if the process is asked to end meanwhile. Afterwards, these requests end it again. */
+export async function withStop<Value>(work: (stop: AbortSignal) => Promise<Value>): Promise<Value> {
+  const controller = new AbortController();
+  const abort = (): void => controller.abort();
+  const events = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+  for (const event of events) process.on(event, abort);
+  try {
+    return await work(controller.signal);
+  } finally {
+    for (const event of events) process.off(event, abort);
+  }
 }

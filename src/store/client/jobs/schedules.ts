@@ -13,6 +13,7 @@ import type { Rules } from "../../../raft/util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import type { KvValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
+import type { SetScheduleCommand } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
 import { dataFor, nameOf } from "../../protocol/new-jobs.ts";
 import type { Named, QueueOf } from "../../protocol/new-jobs.ts";
@@ -64,15 +65,30 @@ export const scheduleRules: Rules<keyof ScheduleOptions> = {
 export async function setSchedule(
   calls: StoreCalls,
   name: string,
-  options: ScheduleTimes & { readonly queue: Named; readonly data?: unknown },
+  options: AnyOptions,
 ): Promise<void> {
+  const command = scheduleCommand(name, options);
+  const { signal, timeoutMs } = options;
+  const { result } = await calls.call(command, { signal, timeoutMs });
+  if (result.status !== "full") return;
+  const text = `the schedule ${format(name)} was refused, because there are already 10,000`;
+  throw rejection(
+    "RAFT_OVERLOADED",
+    `${text}: find unused ones with listSchedules, and unschedule them`,
+  );
+}
+
+type AnyOptions = ScheduleTimes & { readonly queue: Named; readonly data?: unknown };
+
+/** Throws if the name or an option is invalid. */
+export function scheduleCommand(name: string, options: AnyOptions): SetScheduleCommand {
   checkName(name);
   checkOptions(options, scheduleRules, ["queue"]);
   const problem = problemOfTimes(options);
   if (problem !== undefined) throwIfInvalid([problem]);
   if (options.everyMs !== undefined) checkZoneOfInterval(options.timeZone);
   const { cron, everyMs, timeZone = "UTC", data = {}, overlap = "skip" } = options;
-  const { catchUpMs = 3_600_000, signal, timeoutMs } = options;
+  const { catchUpMs = 3_600_000 } = options;
   const queue = nameOf(options.queue);
   const settings = {
     cron,
@@ -82,14 +98,7 @@ export async function setSchedule(
     overlap,
     catchUpMs,
   };
-  const command = { type: "set-schedule", name, ...settings, everyMs } as const;
-  const { result } = await calls.call(command, { signal, timeoutMs });
-  if (result.status !== "full") return;
-  const text = `the schedule ${format(name)} was refused, because there are already 10,000`;
-  throw rejection(
-    "RAFT_OVERLOADED",
-    `${text}: find unused ones with listSchedules, and unschedule them`,
-  );
+  return { type: "set-schedule", name, ...settings, everyMs };
 }
 
 export async function deleteSchedule(

@@ -1,14 +1,14 @@
-/** `quorate backup` writes the state of a cluster to a file, and `quorate restore` creates a new cluster from it. */
+/** `quorate backup` writes the state of a cluster to a file, `check-backup` checks it, and `restore` creates a new cluster from it. */
 
+import { readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import type { Command } from "commander";
-import { foundCluster, readBackup, writeBackup } from "../../admin/index.ts";
-import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
-import type { CapturedState } from "../../../raft/client/index.ts";
-import { isRaftError, RaftError } from "../../../raft/errors.ts";
-import { STORE_NAME } from "../../../index.ts";
+import { checkBackup, foundCluster, readBackup } from "../../admin/index.ts";
+import { TcpClientLink } from "../../../raft/client/index.ts";
+import { messageOf, RaftError } from "../../../raft/errors.ts";
+import { connect, STORE_NAME } from "../../../index.ts";
 import { fileStorage } from "../../../raft/index.ts";
 import { identifier, throwIfInvalid } from "../../../raft/util/check-options.ts";
-import { onAbort } from "../../../raft/util/scope.ts";
 import {
   addresses,
   asClient,
@@ -17,23 +17,47 @@ import {
   clusterIdOption,
   DEFAULT_CLUSTER_ID,
   fileFrom,
+  integerOption,
   textOption,
 } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { finishReplacement, hasData, replaceData } from "../../../store/embed/data-folder.ts";
-import { describeFailure, Exit } from "../failures.ts";
-import { abortOn, print, printError } from "../terminal.ts";
+import { saveState, STANDARD, withInput } from "../backups.ts";
+import { UsageError } from "../failures.ts";
+import { print, printError } from "../terminal.ts";
+
+/** The names of the files of `--keep`. Their order is that of their times. */
+const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
 
 export function backup(command: Command): void {
+  const keep = "FILE is a folder: add a backup to it, and delete all but the last N";
   asClient(command)
     .description(
       `Writes the state of a running cluster to a file: every write that was acknowledged before, and none of them in part. The
 cluster continues to work. The file gets its name when it is complete. The timeout applies to each part of the state, not to
-the whole command.`,
+the whole command. Afterwards, the key _backup of the store has the time of the backup, for the metrics.`,
     )
-    .argument("<FILE>", "file to write", fileFrom)
+    .argument("<FILE>", "file to write, or - for the standard output", fileFrom)
     .option("--force", "replace the file if it exists")
+    .addOption(integerOption("--keep <N>", keep, { min: 1 }))
     .action(save);
+}
+
+export function check(command: Command): void {
+  command
+    .description(
+      "Reads a whole backup, checks its checksums, and says what it contains. It needs no cluster.",
+    )
+    .argument("<FILE>", "the backup, or - for the standard input", fileFrom)
+    .option("--json", "print JSON")
+    .action(async (file, { json }) => {
+      const { stateMachine, index, createdAt, content } = await withInput(file, checkBackup);
+      if (json) return print(JSON.stringify({ stateMachine, index, createdAt, ...content }));
+      const { keys, jobs, deadLetters, schedules } = content ?? {};
+      const has = `${keys} keys, ${jobs} jobs, ${deadLetters} dead letters and ${schedules} schedules`;
+      print(`The backup of ${new Date(createdAt).toISOString()} at log index ${index} is intact.
+It has ${content === undefined ? `the state of ${JSON.stringify(stateMachine)}` : has}.`);
+    });
 }
 
 export function restore(command: Command): void {
@@ -43,7 +67,7 @@ export function restore(command: Command): void {
 incomplete or damaged, nothing is written. The members and the clients of the old cluster cannot use the new one by mistake.`,
     )
     .usage("<FILE> --id <ID> --address <HOST:PORT> --data <DIR> [options]")
-    .argument("<FILE>", "the backup", fileFrom)
+    .argument("<FILE>", "the backup, or - for the standard input", fileFrom)
     .addOption(textOption("--id <ID>", "id of the member").makeOptionMandatory())
     .requiredOption("--address <HOST:PORT>", "address at which members and clients reach it")
     .addOption(
@@ -53,52 +77,46 @@ incomplete or damaged, nothing is written. The members and the clients of the ol
       ).makeOptionMandatory(),
     )
     .addOption(clusterIdOption())
-    .action(load);
+    .action((file, flags) => withInput(file, (path) => load(path, flags)));
 }
 
-async function save(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
-  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
-  const { force = false } = flags;
-  if (!force) assertAbsent(path);
-  const members = new Map(
-    endpoints.map((at) => [
-      at,
-      MemberClient.connect(at, { timeoutMs, link: new TcpClientLink(credentials) }),
-    ]),
-  );
-  const close = () => Promise.all([...members.values()].map((member) => member.close()));
-  const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
-  // The next part of the state never arrives then, so the incomplete file is deleted.
-  onAbort(stop, () => void close());
-  try {
-    const captured = await captureAt(members);
-    const createdAt = Date.now();
-    const bytes = await writeBackup(path, { ...captured, createdAt }, { force });
-    const { index, stateMachine } = captured;
-    if (flags.json) print(JSON.stringify({ file: path, stateMachine, index, createdAt, bytes }));
-    else print(`Wrote the state at log index ${index} to ${path} (${bytes} bytes).`);
-  } catch (error) {
-    if (!stop.aborted) throw error;
-    printError("The backup was interrupted.");
-    throw new Exit(1);
-  } finally {
-    await close();
+async function save(
+  given: string,
+  flags: ClientFlags & { readonly force?: true; readonly keep?: number },
+): Promise<void> {
+  const { force = false, keep } = flags;
+  if (given === STANDARD && (process.stdout.isTTY || keep !== undefined))
+    throw new UsageError(
+      "with -, the standard output must be a file or a pipe, and --keep is not possible",
+    );
+  const name = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}.backup`;
+  const file = keep === undefined ? given : join(given, name);
+  if (!force && file !== STANDARD) assertAbsent(file);
+  const saved = await saveState(flags, file, force);
+  if (keep !== undefined) {
+    // The new file stays even if the clock was set back.
+    const others = readdirSync(given).filter((each) => KEPT.test(each) && each !== name);
+    for (const old of others
+      .toSorted()
+      .toReversed()
+      .slice(keep - 1))
+      rmSync(join(given, old));
   }
+  const report = file === STANDARD ? printError : print;
+  const place = file === STANDARD ? "the standard output" : file;
+  if (flags.json) report(JSON.stringify({ file, ...saved }));
+  else report(`Wrote the state at log index ${saved.index} to ${place} (${saved.bytes} bytes).`);
+  if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
 }
 
-/** Asks one endpoint after the other until a member starts a backup. */
-async function captureAt(members: ReadonlyMap<string, MemberClient>): Promise<CapturedState> {
-  const failures: RaftError[] = [];
-  for (const [endpoint, member] of members) {
-    try {
-      return await member.backup();
-    } catch (error) {
-      if (!isRaftError(error) || error.code === "RAFT_FORBIDDEN") throw error;
-      failures.push(new RaftError(error.code, `${endpoint}: ${error.message}`, { cause: error }));
-    }
-  }
-  const text = `no member can make a backup now: ${failures.map(describeFailure).join("; ")}`;
-  throw new RaftError(failures[0]?.code ?? "RAFT_CONNECTION_LOST", text);
+/** The backup is good even if this fails, for example because a disk is full. */
+async function noteTime(flags: ClientFlags, createdAt: number): Promise<void> {
+  const { credentials, ...options } = clientSettings(flags);
+  const db = connect({ ...options, link: new TcpClientLink(credentials) });
+  await db.put("_backup", createdAt).catch((error: unknown) => {
+    printError(`The metrics do not show this backup: ${messageOf(error)}`);
+  });
+  await db.close();
 }
 
 async function load(

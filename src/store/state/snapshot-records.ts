@@ -1,0 +1,50 @@
+/** Reads the keys, jobs and schedules in the snapshot of a store, without loading it. */
+
+import { decode } from "../../raft/codec/msgpack.ts";
+import { decodeKey, decodeSnapshot, splitPath } from "../../raft/tables/records.ts";
+import type { TableRecord } from "../../raft/tables/records.ts";
+import { FORMAT_VERSION } from "../protocol/commands.ts";
+import { versionsIn } from "../protocol/machine-versions.ts";
+import type { Versions } from "../protocol/machine-versions.ts";
+import { RaftError } from "../../raft/errors.ts";
+
+/** Returns the chunks of a snapshot, from their start at each call. */
+export type Snapshot = () => AsyncIterable<Uint8Array>;
+
+/** Yields the encoded records of one table, in the order of their keys. */
+export async function* recordsOf(snapshot: Snapshot, name: string): AsyncGenerator<TableRecord> {
+  const start = `${name}/`;
+  for await (const records of decodeSnapshot(snapshot()))
+    for (const [path, value] of records) {
+      if (path.startsWith(start)) yield [decodeKey(path.slice(start.length)), value];
+      else if (path > start) return;
+    }
+}
+
+/** The small records of a snapshot, and the size of each table. */
+export interface Overview {
+  readonly versions: Versions;
+  /** The wall time minus the cluster time, if the clocks agreed. */
+  readonly origin: number | undefined;
+  readonly counts: ReadonlyMap<string, number>;
+}
+
+/** Reads the whole snapshot. Rejects with `RAFT_CORRUPT`, or with `RAFT_FORMAT_VERSION` if a newer version has written it. */
+export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
+  const counts = new Map<string, number>();
+  const small = new Map<string, unknown>();
+  for await (const records of decodeSnapshot(snapshot()))
+    for (const [path, value] of records) {
+      const [table] = splitPath(path);
+      counts.set(table, (counts.get(table) ?? 0) + 1);
+      if (["format", "machine-versions", "wall-time"].includes(table))
+        small.set(table, decode(value));
+    }
+  const version = Number(small.get("format") ?? 1);
+  if (version > FORMAT_VERSION) {
+    const text = `the store has format version ${version}, and this version of quorate supports only ${FORMAT_VERSION}`;
+    throw new RaftError("RAFT_FORMAT_VERSION", text);
+  }
+  const versions = versionsIn((small.get("machine-versions") as string | undefined) ?? "");
+  return { versions, origin: small.get("wall-time") as number | undefined, counts };
+}

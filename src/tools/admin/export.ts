@@ -1,0 +1,218 @@
+/** Turns the backup of a store into JSON Lines, which any program can read. `docs/export.md` describes them. */
+
+import { mkdtempSync, openSync, closeSync, readSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { rejection } from "../../raft/errors.ts";
+import type { Backup } from "../../raft/interfaces/state-machine.ts";
+import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
+import { STORE_NAME } from "../../store/protocol/commands.ts";
+import { fromStored, valueToJson } from "../../store/protocol/values.ts";
+import type { Letter } from "../../store/state/jobs/dead-letters.ts";
+import type { Job, JobContent, Successor } from "../../store/state/jobs/records.ts";
+import type { Schedule } from "../../store/state/jobs/schedules.ts";
+import type { KeyExpiry } from "../../store/state/keys.ts";
+import { plainCodec, versionedValueCodec } from "../../store/state/record-codecs.ts";
+import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
+import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
+import { EXPORT_FORMAT, OWN_KEYS } from "./lines.ts";
+import type { ExportCounts } from "./lines.ts";
+
+/** Options for `exportBackup`. */
+export interface ExportOptions {
+  /** The beginning of all keys to export. Default: all keys. */
+  readonly prefix?: string | undefined;
+  /** Whether jobs, dead letters and schedules are exported. Default: only without a `prefix`. */
+  readonly jobs?: boolean | undefined;
+}
+
+/** The description of a backup. */
+export interface BackupSummary extends Omit<Backup, "chunks"> {
+  /** Only for the key-value store. */
+  readonly content:
+    Readonly<Record<"keys" | "jobs" | "deadLetters" | "schedules", number>> | undefined;
+}
+
+/** Checks all checksums of a backup, and the order of the records of a store. Rejects like `readBackup`. */
+export async function checkBackup(path: string): Promise<BackupSummary> {
+  const { chunks, ...description } = await readBackup(path);
+  if (description.stateMachine !== STORE_NAME) return { ...description, content: undefined };
+  const { counts } = await overviewOf(() => chunks);
+  const [keys = 0, jobs = 0, deadLetters = 0, schedules = 0] = [
+    counts.get("keys"),
+    counts.get("jobs"),
+    counts.get("dead-letters"),
+    counts.get("schedules"),
+  ];
+  return { ...description, content: { keys, jobs, deadLetters, schedules } };
+}
+
+/**
+ * Yields the lines for the backup of a store, without line breaks, and returns their numbers. Its memory does not grow with the keys, and by
+ * about 100 bytes with each job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
+ */
+export async function* exportBackup(
+  path: string,
+  { prefix = "", jobs = prefix === "" }: ExportOptions = {},
+): AsyncGenerator<string, ExportCounts> {
+  const { stateMachine, index, createdAt, time } = await readBackup(path);
+  if (stateMachine !== STORE_NAME) {
+    const text = `only the key-value store can be exported, but the backup belongs to ${JSON.stringify(stateMachine)}`;
+    throw rejection("RAFT_WRONG_STATE_MACHINE", text);
+  }
+  const snapshot = (): AsyncIterable<Uint8Array> => chunksIn(path);
+  const {
+    versions,
+    origin = createdAt - time,
+    counts: sizes,
+  }: Overview = await overviewOf(snapshot);
+  const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, sagas: 0 };
+  const source = { snapshot, origin, counts };
+  const isExported = ([name]: [string, number]): boolean =>
+    jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
+  const machines = Object.fromEntries([...versions].filter(isExported));
+  const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix, machines };
+  yield JSON.stringify({ type: "header", ...header });
+  yield* keysIn(source, prefix);
+  if (jobs) {
+    yield* inOrder(jobsIn(source));
+    yield* deadLettersIn(source);
+    yield* schedulesIn(source);
+  }
+  const all = { ...counts, locks: sizes.get("locks") ?? 0 };
+  yield JSON.stringify({ type: "end", ...all });
+  return all;
+}
+
+interface Source {
+  readonly snapshot: Snapshot;
+  /** The wall time minus the cluster time. */
+  readonly origin: number;
+  readonly counts: Record<Exclude<keyof ExportCounts, "locks">, number>;
+}
+
+/** Reads the keys and their expiries side by side, because both tables have the same order. */
+async function* keysIn(
+  { snapshot, origin, counts }: Source,
+  prefix: string,
+): AsyncGenerator<string> {
+  const expiries = recordsOf(snapshot, "key-expiries");
+  try {
+    let next = await expiries.next();
+    for await (const [key, bytes] of recordsOf(snapshot, "keys")) {
+      if (!key.startsWith(prefix) && key > prefix) return;
+      if (!key.startsWith(prefix) || OWN_KEYS.test(key)) continue;
+      while (next.done !== true && next.value[0] < key) next = await expiries.next();
+      const hasExpiry = next.done !== true && next.value[0] === key;
+      const { lease, deadline, end } = hasExpiry ? decoded<KeyExpiry>(next.value[1]) : NO_EXPIRY;
+      counts[lease === undefined ? "keys" : "leasedKeys"] += 1;
+      if (lease !== undefined) continue;
+      const expiresAt = deadline === undefined ? undefined : dateOf(end ?? origin + deadline);
+      const value = valueToJson(fromStored(versionedValueCodec.decode(bytes).value));
+      yield lineOf({ type: "key", key, expiresAt }, "value", value);
+    }
+  } finally {
+    await expiries.return(undefined);
+  }
+}
+
+const NO_EXPIRY: KeyExpiry = { lease: undefined, deadline: undefined };
+
+/** A line, and the numbers by which it is sorted. */
+type Ranked = readonly [line: string, ...rank: number[]];
+
+/** A job that holds its key comes first, and the others in the order in which they became due. Of two jobs with one id, the later one counts. */
+async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ranked> {
+  for await (const [, bytes] of recordsOf(snapshot, "jobs")) {
+    const job = decoded<Job>(bytes);
+    if (job.progress !== undefined) counts.sagas += 1;
+    if (job.progress !== undefined || job.hasSuccessor || job.withdrawal !== undefined) continue;
+    const { queue, id, state, holdsKey, time, order } = job;
+    const isLater = state === "delayed" && !holdsKey;
+    const at = isLater ? dateOf(job.at ?? origin + time) : undefined;
+    counts.jobs += 1;
+    yield [jobLine({ type: "job", queue, id, at }, job), Number(!holdsKey), time, order];
+  }
+  for await (const [key, bytes] of recordsOf(snapshot, "job-successors")) {
+    const successor = decoded<Successor>(bytes);
+    const [queue, id] = splitAtQueue(key);
+    const isDue = successor.place === "blocked" || successor.place === "holding";
+    const at = isDue ? undefined : dateOf(successor.at ?? origin + successor.dueAt);
+    counts.jobs += 1;
+    yield [jobLine({ type: "job", queue, id, at }, successor), 1, successor.dueAt, Infinity];
+  }
+}
+
+async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<string> {
+  for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
+    const letter = decoded<Letter & JobContent>(bytes);
+    const { id, reason, attempt: attempts, progress } = letter;
+    counts[progress === undefined ? "deadLetters" : "sagas"] += 1;
+    const [queue] = splitAtQueue(key);
+    if (progress === undefined)
+      yield jobLine({ type: "dead-letter", queue, id, reason, attempts }, letter);
+  }
+}
+
+async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string> {
+  for await (const [name, bytes] of recordsOf(snapshot, "schedules")) {
+    const { cron, everyMs, timeZone, queue, overlap, catchUpMs, data } = decoded<Schedule>(bytes);
+    const times = everyMs === undefined ? { cron, timeZone } : { everyMs };
+    counts.schedules += 1;
+    yield lineOf({ type: "schedule", name, queue, ...times, overlap, catchUpMs }, "data", data);
+  }
+}
+
+/** Sorts lines, which wait in a temporary file meanwhile. */
+async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-export-"));
+  const file = openSync(join(folder, "jobs"), "w+");
+  // The open file remains, and no end of the process can leave it behind.
+  rmSync(folder, { recursive: true });
+  try {
+    const places: number[][] = [];
+    let end = 0;
+    for await (const [line, ...rank] of all) {
+      const bytes = Buffer.from(line);
+      writeFileSync(file, bytes);
+      places.push([end, bytes.length, ...rank]);
+      end += bytes.length;
+    }
+    places.sort((left, right) => {
+      const at = left.findIndex((each, position) => position > 1 && each !== right[position]);
+      return at === -1 ? 0 : (left[at] ?? 0) - (right[at] ?? 0);
+    });
+    for (const [start = 0, length = 0] of places) {
+      const bytes = Buffer.allocUnsafe(length);
+      yield bytes.toString("utf8", 0, readSync(file, bytes, 0, length, start));
+    }
+  } finally {
+    closeSync(file);
+  }
+}
+
+function jobLine(head: object, { data, key, priority, group, limits = {} }: JobContent): string {
+  const { maxAttempts, baseMs, maxMs, timeoutMs: attemptTimeoutMs } = limits;
+  const backoff = (baseMs ?? maxMs) === undefined ? undefined : { baseMs, maxMs };
+  const options = { key, group, priority, maxAttempts, backoff, attemptTimeoutMs };
+  return lineOf({ ...head, ...options }, "data", data);
+}
+
+/** Adds a field whose value is JSON text already. */
+function lineOf(fields: object, name: string, text: string): string {
+  return `${JSON.stringify(fields).slice(0, -1)},"${name}":${text}}`;
+}
+
+function splitAtQueue(key: string): readonly [queue: string, rest: string] {
+  const at = key.indexOf("\0");
+  return [key.slice(0, at), key.slice(at + 1)];
+}
+
+function decoded<Value>(bytes: Uint8Array): Value {
+  return plainCodec<Value>().decode(bytes);
+}
+
+/** Members accept later moments than a `Date` can have. */
+function dateOf(time: number): string {
+  return new Date(Math.min(time, 8.64e15)).toISOString();
+}

@@ -1,0 +1,213 @@
+/**
+ * Reads an export into a running cluster. Each batch is one transaction, which also notes the number of its last line in a key that is named
+ * after the content of the file. So a repeated import skips what an earlier one has added.
+ */
+
+import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
+import { anything, checkOptions, format, isObject } from "../../raft/util/check-options.ts";
+import type { KvClient } from "../../store/client/client.ts";
+import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
+import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
+import type { TransactionClient } from "../../store/client/transactions.ts";
+import { encodeCommand } from "../../store/protocol/commands.ts";
+import { MAX_KEY_TTL_MS } from "../../store/protocol/keys.ts";
+import { defineMachine } from "../../store/protocol/machines.ts";
+import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
+import type { JobOptions } from "../../store/protocol/new-jobs.ts";
+import { keyFrom, toStored } from "../../store/protocol/values.ts";
+import type { KvValue } from "../../store/protocol/values.ts";
+import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn } from "./lines.ts";
+import type { Line } from "./lines.ts";
+
+/** Options for `importFile`. */
+export interface ImportOptions {
+  /** Whether keys, jobs and schedules that exist are replaced. Default false. */
+  readonly overwrite?: boolean | undefined;
+  /** Whether dead letters are added as waiting jobs. By default they are left out. */
+  readonly redrive?: boolean | undefined;
+  /** Called after each batch with the number of its last line, and that of the file. */
+  readonly onProgress?: ((line: number, lines: number) => void) | undefined;
+}
+
+/**
+ * The numbers of lines by their fate. `kept`: the key, the job or the schedule exists. `repeated`: an earlier import of this file has handled
+ * the line. `deadLetters`: they were left out.
+ */
+export type ImportCounts = Record<
+  "keys" | "jobs" | "schedules" | "kept" | "expired" | "repeated" | "deadLetters",
+  number
+>;
+
+/** Each item can add a condition and an operation to its transaction. */
+const MAX_BATCH_ITEMS = 500;
+const MAX_BATCH_BYTES = 512 * 1024;
+
+/** A line that is valid. */
+interface Item {
+  readonly number: number;
+  readonly kind: "keys" | "jobs" | "deadLetters";
+  readonly exists: (db: KvClient, tx: TransactionClient) => Promise<boolean>;
+  /** Returns false if it has expired. */
+  readonly add: (tx: TransactionClient) => boolean;
+}
+
+/**
+ * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
+ * incomplete, or if it has a newer version of a machine than the cluster. Otherwise rejects like a write: then call it again.
+ */
+export async function importFile(
+  db: KvClient,
+  path: string,
+  { overwrite = false, redrive = false, onProgress }: ImportOptions = {},
+): Promise<ImportCounts> {
+  const { machines, lines } = await checkFile(path);
+  await checkVersions(db, machines);
+  const counts = {
+    keys: 0,
+    jobs: 0,
+    schedules: 0,
+    kept: 0,
+    expired: 0,
+    repeated: 0,
+    deadLetters: 0,
+  };
+  const job = { db, overwrite, counts, name: `_import/${await hashOf(path)}` };
+  const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
+  let [batch, bytes] = [[] as Item[], 0];
+  for await (const line of linesIn(path)) {
+    const item = itemOf(line);
+    const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
+    if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
+      await write(job, batch);
+      [batch, bytes] = [[], 0];
+      onProgress?.(line.number - 1, lines);
+    }
+    if (line.type === "schedule") {
+      const [name, options] = scheduleIn(line);
+      const isKept = !overwrite && schedules.has(name);
+      if (!isKept) await db.schedule(name, options);
+      counts[isKept ? "kept" : "schedules"] += 1;
+    } else if (item?.kind === "deadLetters" && !redrive) counts.deadLetters += 1;
+    else if (item !== undefined) [bytes] = [bytes + line.bytes.length, batch.push(item)];
+  }
+  return counts;
+}
+
+/** Returns the versions in the header, and the number of the last line. */
+async function checkFile(path: string): Promise<{ machines: object; lines: number }> {
+  let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
+  for await (const line of linesIn(path)) {
+    header ??= line;
+    try {
+      if (last?.type === "end") throw new TypeError("the export has ended before it");
+      if (line === header) checkHeader(line);
+      else if (line.type === "schedule") encodeCommand(scheduleCommand(...scheduleIn(line)));
+      else if (line.type !== "end" && itemOf(line) === undefined)
+        throw new TypeError(
+          `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
+        );
+    } catch (error) {
+      throw badLine(line.number, messageOf(error));
+    }
+    last = line;
+  }
+  if (last?.type === "end")
+    return { machines: Object(header?.fields["machines"]), lines: last.number };
+  throw rejection(
+    "RAFT_INVALID_COMMAND",
+    'the file is incomplete: its last line must have the type "end"',
+  );
+}
+
+function checkHeader({ type, fields }: Line): void {
+  if (type !== "header") throw new TypeError('the first line must have the type "header"');
+  if (fields["format"] !== EXPORT_FORMAT)
+    throw new TypeError(`format must be ${EXPORT_FORMAT}, not ${format(fields["format"])}`);
+  const { machines = {} } = fields;
+  if (!isObject(machines)) throw new TypeError("machines must be an object");
+  for (const [name, version] of Object.entries(machines))
+    defineMachine(name, { version: version as number });
+}
+
+/** Old code could misread the data of newer code. */
+async function checkVersions(db: KvClient, machines: object): Promise<void> {
+  for (const [name, version] of Object.entries(machines)) {
+    const inForce = await db.waitForVersion(defineMachine(name, {}));
+    if (inForce >= Number(version)) continue;
+    const text = `the file has version ${version} of the machine ${format(name)}, but the cluster has ${inForce || "none"}`;
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: deploy this version first`);
+  }
+}
+
+/** Throws if the line is invalid. Returns `undefined` if it is no key and no job. */
+function itemOf({ number, type, fields }: Line): Item | undefined {
+  if (type === "key") {
+    checkOptions(fields, { key: anything, value: anything, expiresAt: anything });
+    const [key, value] = [keyFrom(fields["key"]), fields["value"] as KvValue];
+    const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
+    toStored(value);
+    const add = (tx: TransactionClient): boolean => {
+      const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
+      if (ttlMs !== undefined && ttlMs <= 0) return false;
+      tx.put(key, value, { ttlMs });
+      return true;
+    };
+    return {
+      number,
+      kind: "keys",
+      add,
+      exists: async (_, tx) => (await tx.get(key)) !== undefined,
+    };
+  }
+  if (type !== "job" && type !== "dead-letter") return undefined;
+  const { queue: name, data, at, reason: _, attempts: __, ...others } = fields;
+  const [queue, options] = [name as string, { ...others, at: dateOfField("at", at) } as JobOptions];
+  encodeCommand(enqueueOperation(queue, data, options, { next: () => "id" }));
+  return {
+    number,
+    kind: type === "job" ? "jobs" : "deadLetters",
+    add: (tx) => tx.enqueue(queue, data as KvValue, options) !== "",
+    exists: async (db) =>
+      options.id !== undefined && (await db.queue(queue).get(options.id)) !== undefined,
+  };
+}
+
+function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOptions] {
+  return [name as string, options as unknown as ScheduleOptions];
+}
+
+interface Import {
+  readonly db: KvClient;
+  readonly overwrite: boolean;
+  readonly counts: ImportCounts;
+  /** The beginning of the keys with its progress. */
+  readonly name: string;
+}
+
+/** Writes items of one kind. */
+async function write(job: Import, batch: readonly Item[]): Promise<void> {
+  const { db, overwrite, counts, name } = job;
+  const { kind, number: last } = batch.at(-1) as Item;
+  // A later import with `overwrite` replaces the keys that this one keeps, but adds no job again.
+  const progress = `${name}/${kind === "keys" && overwrite ? "overwritten" : kind}`;
+  try {
+    const fates = await db.transaction(async (tx) => {
+      const done = Number((await tx.get(progress)) ?? 0);
+      if (last > done) tx.put(progress, last);
+      const existing = await Promise.all(
+        batch.map(async (item) => item.number > done && !overwrite && (await item.exists(db, tx))),
+      );
+      return batch.map(({ number, add }, at): keyof ImportCounts => {
+        if (number <= done) return "repeated";
+        if (existing[at] === true) return "kept";
+        return add(tx) ? (kind === "keys" ? kind : "jobs") : "expired";
+      });
+    });
+    for (const fate of fates) counts[fate] += 1;
+  } catch (error) {
+    // The values that exist count for the limit of a transaction, too.
+    if (!isRaftError(error, "RAFT_TOO_LARGE") || batch.length === 1) throw error;
+    await write(job, batch.slice(0, batch.length >> 1));
+    await write(job, batch.slice(batch.length >> 1));
+  }
+}

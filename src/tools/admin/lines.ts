@@ -1,0 +1,82 @@
+/** The lines of an export, and their checks. */
+
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { messageOf, rejection, storageFailure } from "../../raft/errors.ts";
+import { format, isObject } from "../../raft/util/check-options.ts";
+import { dateIn, valueFromJson } from "../../store/protocol/plain-data.ts";
+import type { KvValue } from "../../store/protocol/values.ts";
+
+export const EXPORT_FORMAT = 1;
+
+/** The keys in which the commands note their progress. They are not exported. */
+export const OWN_KEYS: RegExp = /^_import\/|^_backup$/;
+
+/** A value of 1 MiB can be six times as long as JSON text. */
+const MAX_LINE_BYTES = 8 * 2 ** 20;
+
+/** The numbers of the lines of an export, and of the things that it leaves out: keys of leases, locks, and sagas that have started a step. */
+export type ExportCounts = Readonly<
+  Record<"keys" | "jobs" | "deadLetters" | "schedules" | "leasedKeys" | "locks" | "sagas", number>
+>;
+
+export interface Line {
+  /** Its place in the file, from 1. */
+  readonly number: number;
+  readonly bytes: Buffer;
+  readonly type: unknown;
+  readonly fields: Readonly<Record<string, KvValue | undefined>>;
+}
+
+/** Yields the lines of a file that are not empty. Throws `RAFT_INVALID_COMMAND` with the number of one that is no JSON object. */
+export async function* linesIn(path: string): AsyncGenerator<Line> {
+  let [number, rest] = [0, Buffer.alloc(0)];
+  try {
+    for await (const chunk of createReadStream(path)) {
+      rest = Buffer.concat([rest, chunk as Buffer]);
+      for (let end = rest.indexOf(10); end !== -1; end = rest.indexOf(10)) {
+        yield* parsed((number += 1), rest.subarray(0, end));
+        rest = rest.subarray(end + 1);
+      }
+      if (rest.length > MAX_LINE_BYTES) throw badLine(number + 1, "it has more than 8 MiB");
+    }
+  } catch (error) {
+    throw storageFailure(error, `cannot read ${path}`);
+  }
+  yield* parsed(number + 1, rest);
+}
+
+/** Returns a text that only files with the same content share. */
+export async function hashOf(path: string): Promise<string> {
+  const hash = createHash("sha256");
+  for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+  return hash.digest("hex").slice(0, 32);
+}
+
+export function badLine(number: number, problem: string): Error {
+  return rejection("RAFT_INVALID_COMMAND", `line ${number} is invalid: ${problem}`);
+}
+
+/** Returns the date in a field, if the line has it. */
+export function dateOfField(name: string, value: unknown): Date | undefined {
+  const date = dateIn(value);
+  if (value === undefined || date !== undefined) return date;
+  throw new TypeError(
+    `${name} must be a time such as "2030-01-31T12:00:00Z", not ${format(value)}`,
+  );
+}
+
+const decoder = new TextDecoder("utf8", { fatal: true });
+
+function parsed(number: number, bytes: Buffer): readonly Line[] {
+  try {
+    const text = decoder.decode(bytes);
+    if (text.trim() === "") return [];
+    const found: unknown = valueFromJson(text);
+    if (!isObject(found)) throw new TypeError("it must be a JSON object");
+    const { type, ...fields } = found as Line["fields"];
+    return [{ number, bytes, type, fields }];
+  } catch (error) {
+    throw badLine(number, messageOf(error));
+  }
+}

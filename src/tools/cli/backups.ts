@@ -1,0 +1,120 @@
+/** Gets the state of a cluster, and gives the standard input a file, for the commands that read and write backups and exports. */
+
+import { createWriteStream, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { MemberClient, TcpClientLink } from "../../raft/client/index.ts";
+import type { CapturedState } from "../../raft/client/index.ts";
+import { isRaftError, RaftError, storageFailure } from "../../raft/errors.ts";
+import { onAbort } from "../../raft/util/scope.ts";
+import { encodeBackup, writeBackup } from "../admin/index.ts";
+import { clientSettings } from "./arguments.ts";
+import type { ClientFlags } from "./arguments.ts";
+import { describeFailure, Exit, UsageError } from "./failures.ts";
+import { printError, showProgress, withStop, writeAll } from "./terminal.ts";
+
+/** The name of the standard input or output. */
+export const STANDARD = "-";
+
+/** A backup that was written. */
+export interface Saved extends Pick<CapturedState, "stateMachine" | "index"> {
+  readonly createdAt: number;
+  readonly bytes: number;
+}
+
+/** Writes the state of a cluster to a file, which it replaces if `force` is set, or to the standard output. */
+export async function saveState(flags: ClientFlags, path: string, force = false): Promise<Saved> {
+  const { endpoints, timeoutMs, credentials } = clientSettings(flags);
+  const members = new Map(
+    endpoints.map((at) => [
+      at,
+      MemberClient.connect(at, { timeoutMs, link: new TcpClientLink(credentials) }),
+    ]),
+  );
+  const close = () => Promise.all([...members.values()].map((member) => member.close()));
+  return await withStop(async (stop) => {
+    // The next part of the state never arrives then, so the incomplete file is deleted.
+    onAbort(stop, () => void close());
+    try {
+      const { chunks, ...captured } = await captureAt(members);
+      const backup = { ...captured, chunks: withProgress(chunks), createdAt: Date.now() };
+      const bytes = await (path === STANDARD
+        ? writeAll(encodeBackup(backup))
+        : writeBackup(path, backup, { force }));
+      const { stateMachine, index, createdAt } = backup;
+      return { stateMachine, index, createdAt, bytes };
+    } catch (error) {
+      if (!stop.aborted) throw error;
+      printError("The backup was interrupted.");
+      throw new Exit(1);
+    } finally {
+      await close();
+    }
+  });
+}
+
+/** Calls `use` with the path of a file, or with that of a copy of the standard input. Commands read their input more than once. */
+export function withInput<Value>(
+  path: string,
+  use: (path: string) => Promise<Value>,
+): Promise<Value> {
+  if (path !== STANDARD) return use(path);
+  if (process.stdin.isTTY) throw new UsageError("the standard input must be a file or a pipe");
+  return withTemporaryFile(async (copy) => {
+    await pipeline(process.stdin, createWriteStream(copy)).catch((error: unknown) => {
+      throw storageFailure(error, `cannot copy the standard input to ${copy}`);
+    });
+    return await use(copy);
+  });
+}
+
+/** Calls `use` with a new path. Its file is deleted afterwards, also after Ctrl-C, because it holds the data of users. */
+export async function withTemporaryFile<Value>(
+  use: (path: string) => Promise<Value>,
+): Promise<Value> {
+  let folder: string;
+  try {
+    folder = mkdtempSync(join(tmpdir(), "quorate-"));
+  } catch (error) {
+    throw storageFailure(
+      error,
+      "cannot create a temporary file, so set TMPDIR to a folder with room",
+    );
+  }
+  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  process.once("exit", remove);
+  try {
+    return await withStop((stop) => {
+      onAbort(stop, () => process.exit(130));
+      return use(join(folder, "data"));
+    });
+  } finally {
+    process.off("exit", remove);
+    remove();
+  }
+}
+
+/** Asks one endpoint after the other until a member starts a backup. */
+async function captureAt(members: ReadonlyMap<string, MemberClient>): Promise<CapturedState> {
+  const failures: RaftError[] = [];
+  for (const [endpoint, member] of members) {
+    try {
+      return await member.backup();
+    } catch (error) {
+      if (!isRaftError(error) || error.code === "RAFT_FORBIDDEN") throw error;
+      failures.push(new RaftError(error.code, `${endpoint}: ${error.message}`, { cause: error }));
+    }
+  }
+  const text = `no member can make a backup now: ${failures.map(describeFailure).join("; ")}`;
+  throw new RaftError(failures[0]?.code ?? "RAFT_CONNECTION_LOST", text);
+}
+
+async function* withProgress(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    showProgress(`${((bytes += chunk.length) / 2 ** 20).toFixed(1)} MiB received`);
+    yield chunk;
+  }
+  showProgress("");
+}

@@ -1,0 +1,92 @@
+/** `quorate export` writes keys, jobs and schedules as JSON Lines, and `quorate import` reads them into a running cluster. */
+
+import type { Command } from "commander";
+import { connect } from "../../../index.ts";
+import { exportBackup, importFile } from "../../admin/index.ts";
+import type { ExportCounts, ExportOptions } from "../../admin/index.ts";
+import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../arguments.ts";
+import { saveState, withInput, withTemporaryFile } from "../backups.ts";
+import { call } from "../call.ts";
+import { printError, showProgress, writeAll } from "../terminal.ts";
+
+export function exportData(command: Command): void {
+  connecting(command)
+    .description(
+      `Writes all keys with their lifetimes, the waiting jobs, the dead letters and the schedules to the standard output, as JSON Lines.
+They show the store at one log index. Locks, keys of leases and sagas that have started are left out. The whole state passes through
+a file in TMPDIR, also with --prefix.`,
+    )
+    .addOption(timeoutOption(", for each part of the state"))
+    .addOption(textOption("--prefix <TEXT>", "write only the keys that begin with TEXT"))
+    .option("--jobs", "with --prefix: also write jobs, dead letters and schedules")
+    .addOption(
+      textOption(
+        "--backup <FILE>",
+        "read this backup, or - for the standard input, instead of a cluster",
+      ),
+    )
+    .action(({ backup, prefix, jobs, ...flags }) => {
+      const write = (path: string): Promise<void> => writeLines(path, { prefix, jobs });
+      if (backup !== undefined) return withInput(backup, write);
+      return withTemporaryFile(async (path) => {
+        await saveState(flags, path);
+        await write(path);
+      });
+    });
+}
+
+export function importData(command: Command): void {
+  asClient(command, ", for each batch")
+    .description(
+      `Reads the result of "quorate export" into a running cluster. It checks the whole file first. Keys, jobs and schedules that exist
+are kept, and expired keys are skipped. If it fails or is interrupted, run it again: it continues, and adds nothing twice.`,
+    )
+    .argument("<FILE>", "the export, or - for the standard input", fileFrom)
+    .option("--overwrite", "replace keys, jobs and schedules that exist")
+    .option("--redrive", "add dead letters as waiting jobs, instead of leaving them out")
+    .action((file, { overwrite, redrive, ...flags }) =>
+      withInput(file, (path) =>
+        call(flags, connect, async (db) => {
+          const counts = await importFile(db, path, { overwrite, redrive, onProgress });
+          showProgress("");
+          const { keys, jobs, schedules, kept, expired, repeated, deadLetters } = counts;
+          const remarks = [
+            `Imported ${keys} keys, ${jobs} jobs and ${schedules} schedules.`,
+            kept > 0 && `Kept ${kept} that exist already. --overwrite replaces them.`,
+            expired > 0 && `Skipped ${expired} expired keys.`,
+            deadLetters > 0 && `Left out ${deadLetters} dead letters. --redrive runs them again.`,
+            repeated > 0 &&
+              `Skipped ${repeated} lines that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
+          ];
+          return { json: counts, text: remarks.filter(Boolean).join("\n") };
+        }),
+      ),
+    );
+}
+
+function onProgress(line: number, lines: number): void {
+  showProgress(`line ${line} of ${lines}`);
+}
+
+async function writeLines(path: string, options: ExportOptions): Promise<void> {
+  let counts: ExportCounts | undefined;
+  async function* chunks(): AsyncGenerator<string> {
+    const lines = exportBackup(path, options);
+    let [chunk, count, step] = ["", 0, await lines.next()];
+    for (; step.done !== true; step = await lines.next()) {
+      chunk += `${step.value}\n`;
+      count += 1;
+      if (chunk.length < 2 ** 16) continue;
+      yield chunk;
+      chunk = "";
+      showProgress(`${count} lines`);
+    }
+    yield chunk;
+    counts = step.value;
+  }
+  await writeAll(chunks());
+  showProgress("");
+  const { keys, jobs, deadLetters, schedules, leasedKeys, locks, sagas } = counts as ExportCounts;
+  printError(`Exported ${keys} keys, ${jobs} jobs, ${deadLetters} dead letters and ${schedules} schedules.
+Left out ${leasedKeys} keys of leases, ${locks} locks and ${sagas} started sagas.`);
+}

@@ -1,0 +1,258 @@
+/** Tests of `quorate export` and `import`, and of backups in pipes and folders. */
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { buffer, text } from "node:stream/consumers";
+import { expect, onTestFinished, test } from "vitest";
+import { connect } from "../../src/index.ts";
+import type { KvClient } from "../../src/index.ts";
+import { exportBackup, importFile } from "../../src/tools/admin/index.ts";
+import {
+  clusterArguments,
+  freePorts,
+  PROGRAM,
+  quorate,
+  startMember,
+  temporaryFolder,
+} from "./support.ts";
+
+interface Store {
+  readonly db: KvClient;
+  readonly folder: string;
+  /** The options of a command. */
+  readonly at: readonly string[];
+}
+
+async function startStore(given?: string, givenPort?: number): Promise<Store> {
+  const [folder, port] = [given ?? (await temporaryFolder()), givenPort ?? (await freePorts())];
+  const [args = []] = clusterArguments(folder, port, ["n1"]);
+  await startMember(...args).shows(/ leader in term /);
+  const db = connect({ endpoints: [`127.0.0.1:${port}`] });
+  onTestFinished(() => db.close());
+  return { db, folder, at: ["--endpoints", `127.0.0.1:${port}`] };
+}
+
+/** Runs a command in a process of its own, with this standard input. */
+async function piped(
+  input: Buffer | string,
+  ...args: readonly string[]
+): Promise<{ code: unknown; stdout: Buffer; stderr: string }> {
+  const child = spawn(process.execPath, [PROGRAM, ...args]);
+  child.stdin.end(input);
+  const [stdout, stderr, [code]] = await Promise.all([
+    buffer(child.stdout),
+    text(child.stderr),
+    once(child, "close"),
+  ]);
+  return { code, stdout, stderr };
+}
+
+/** Returns the lines of an export of a store, without its first and its last one. */
+async function linesOf({ folder, at }: Store, prefix?: string): Promise<readonly string[]> {
+  const path = join(folder, "backup");
+  expect(await quorate("backup", path, "--force", ...at)).toMatchObject({ code: 0 });
+  const lines: string[] = [];
+  for await (const line of exportBackup(path, { prefix })) lines.push(line);
+  return lines.slice(1, -1);
+}
+
+function fileWith({ folder }: Store, lines: readonly (object | string)[], header = {}): string {
+  const all = [{ type: "header", format: 1, ...header }, ...lines, { type: "end" }];
+  const path = join(folder, "export");
+  writeFileSync(
+    path,
+    all.map((line) => (typeof line === "string" ? line : JSON.stringify(line))).join("\n"),
+  );
+  return path;
+}
+
+const keys = (count: number): object[] =>
+  Array.from({ length: count }, (_, at) => ({ type: "key", key: `k${at}`, value: at }));
+
+test("keys, lifetimes, jobs and schedules go through a pipe into another cluster", async () => {
+  const [from, to] = [await startStore(), await startStore()];
+  const { db } = from;
+  const values = {
+    "line\nbreak\u2028": { bytes: Uint8Array.of(0, 255), date: new Date(0), $date: "no date" },
+    "\u{1F600}": null,
+    "\uFFFD": [{ $bytes: "AA==" }],
+    large: "\0".repeat(150_000),
+  };
+  for (const [key, value] of Object.entries(values)) await db.put(key, value);
+  await db.put("\u{1F600} ends", 1, { ttlMs: 600_000 });
+  await db.put("\uFFFD ends", 1, { ttlMs: 600_000 });
+  await db.put("leased", 1, { lease: await db.grantLease({ ttlMs: 60_000 }) });
+  await db.lock("door").acquire();
+  const mail = db.queue("mail");
+  for (const id of ["c", "a", "b"]) await mail.enqueue({ id }, { id, key: "ann", maxAttempts: 2 });
+  const at = new Date("2100-01-01T00:00:00Z");
+  await mail.enqueue(null, { id: "later", at, priority: "high", group: "shop" });
+  await db.schedule("yearly", { cron: "0 0 1 1 *", timeZone: "Asia/Tokyo", queue: "mail" });
+  await db.schedule("daily", { everyMs: 86_400_000, queue: "mail", data: [1] });
+
+  const exported = await piped("", "export", ...from.at);
+  expect(exported.stderr).toBe(
+    "Exported 6 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 keys of leases, 1 locks and 0 started sagas.\n",
+  );
+  const imported = await piped(exported.stdout, "import", "-", ...to.at);
+  expect(String(imported.stdout) + imported.stderr).toBe(
+    "Imported 6 keys, 4 jobs and 2 schedules.\n",
+  );
+
+  for (const [key, value] of Object.entries(values))
+    expect((await to.db.get(key)).value).toEqual(value);
+  for (const key of ["\u{1F600} ends", "\uFFFD ends"])
+    expect((await to.db.get(key)).expiresInMs).toBeGreaterThan(500_000);
+  const lasting = async (store: Store): Promise<string[]> =>
+    (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
+  const lines = await lasting(to);
+  expect(lines).toEqual(await lasting(from));
+  const jobs = lines
+    .map((line) => JSON.parse(line) as Record<string, unknown>)
+    .filter(({ type }) => type === "job");
+  expect(jobs).toMatchObject([
+    { id: "c", maxAttempts: 2 },
+    { id: "a" },
+    { id: "b" },
+    { id: "later", at: at.toISOString(), priority: "high" },
+  ]);
+});
+
+test("an import that is interrupted goes on, and adds nothing again that has gone meanwhile", async () => {
+  const store = await startStore();
+  const { db } = store;
+  const path = fileWith(store, [{ type: "job", queue: "mail", id: "a", data: 1 }, ...keys(1200)]);
+  const onProgress = (line: number): void => expect(line).toBeLessThan(500);
+  await expect(importFile(db, path, { onProgress })).rejects.toThrow("500");
+  await Promise.all([db.delete("k0"), db.queue("mail").cancel("a")]);
+  expect(await importFile(db, path)).toMatchObject({ keys: 700, jobs: 0, repeated: 501 });
+  expect((await db.get("k0")).value).toBeUndefined();
+  expect(await linesOf(store)).toHaveLength(1199);
+  expect(await linesOf(store, "k119")).toHaveLength(11);
+});
+
+test("an import keeps what exists unless it overwrites, and skips expired keys", async () => {
+  const store = await startStore();
+  const { db } = store;
+  await db.put("k0", "newer");
+  const expired = { type: "key", key: "old", value: 1, expiresAt: "2020-01-01T00:00:00Z" };
+  const path = fileWith(store, [...keys(2), expired]);
+  expect(await importFile(db, path)).toMatchObject({ keys: 1, kept: 1, expired: 1 });
+  expect((await db.get("k0")).value).toBe("newer");
+  await importFile(db, path, { overwrite: true });
+  expect((await db.range({ prefix: "k" })).entries).toMatchObject([{ value: 0 }, { value: 1 }]);
+  expect((await db.get("old")).value).toBeUndefined();
+});
+
+test("an import keeps values that are too large for one transaction together", async () => {
+  const store = await startStore();
+  for (let at = 0; at < 20; at += 1) await store.db.put(`k${at}`, "x".repeat(1_000_000));
+  expect(await importFile(store.db, fileWith(store, keys(21)))).toMatchObject({
+    keys: 1,
+    kept: 20,
+  });
+});
+
+test("dead letters are exported, and imported only as waiting jobs", async () => {
+  const store = await startStore();
+  const mail = store.db.queue("mail");
+  await mail.enqueue("hello", { id: "a" });
+  const worker = mail.work((job) => job.deadLetter("no such address"));
+  await expect(mail.result("a")).rejects.toThrow("no such address");
+  await worker.stop();
+  const lines = await linesOf(store);
+  expect(lines.map((line): unknown => JSON.parse(line))).toMatchObject([
+    { type: "dead-letter", queue: "mail", id: "a", reason: "no such address", data: "hello" },
+  ]);
+  const path = fileWith(
+    store,
+    lines.map((line) => line.replace("mail", "post")),
+  );
+  expect(await importFile(store.db, path)).toMatchObject({ jobs: 0, deadLetters: 1 });
+  expect(await importFile(store.db, path, { redrive: true })).toMatchObject({ jobs: 1 });
+  expect(await store.db.queue("post").get("a")).toMatchObject({ state: "waiting", data: "hello" });
+});
+
+test("an import names a bad line, and changes nothing", async () => {
+  const store = await startStore();
+  const job = { type: "job", queue: "mail", data: 1 };
+  for (const line of [
+    "{",
+    "[]",
+    { type: "row" },
+    { type: "header", format: 1 },
+    { type: "key", key: "a" },
+    { type: "key", value: 1 },
+    { type: "key", key: "", value: 1 },
+    { type: "key", key: "a", value: "x".repeat(2 ** 20 + 1) },
+    { type: "key", key: "a", value: 1, expiresAt: 5 },
+    { type: "key", key: "a", value: 1, ttlMs: 5 },
+    { ...job, queue: 1 },
+    { ...job, data: undefined },
+    { ...job, priority: "urgent" },
+    { ...job, signal: 1 },
+    { type: "schedule", name: "a", queue: "mail", cron: "never" },
+  ]) {
+    await expect(
+      importFile(store.db, fileWith(store, [...keys(600), line])),
+      JSON.stringify(line).slice(0, 80),
+    ).rejects.toMatchObject({
+      code: "RAFT_INVALID_COMMAND",
+      message: expect.stringMatching(/^line 602 is invalid: /),
+    });
+  }
+  const path = fileWith(store, keys(600), { machines: { bank: 2 } });
+  await expect(importFile(store.db, path)).rejects.toThrow('version 2 of the machine "bank"');
+  writeFileSync(path, readFileSync(path, "utf8").replace('{"type":"end"}', ""));
+  await expect(importFile(store.db, path)).rejects.toThrow("the file is incomplete");
+  expect(await linesOf(store)).toEqual([]);
+});
+
+test("a backup goes through pipes, and can be checked", async () => {
+  const { db, at } = await startStore();
+  await db.put("greeting", "hello");
+  const { stdout: backup } = await piped("", "backup", "-", ...at);
+  const [folder, port] = [await temporaryFolder(), await freePorts()];
+  const path = join(folder, "backup");
+  writeFileSync(path, backup);
+  expect((await quorate("check-backup", path)).stdout).toMatch(/intact\.\nIt has 1 keys, 0 jobs/);
+  writeFileSync(path, backup.subarray(0, -1));
+  expect(await quorate("check-backup", path)).toMatchObject({ code: 1, stdout: "" });
+
+  const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
+  expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
+  const restored = await startStore(folder, port);
+  expect((await restored.db.get("greeting")).value).toBe("hello");
+});
+
+test("--keep deletes only its own oldest backups", async () => {
+  const { at } = await startStore();
+  const folder = await temporaryFolder();
+  const others = [
+    "notes",
+    "quorate-20200101T000000000Z.backup",
+    "quorate-20210101T000000000Z.backup",
+  ];
+  for (const name of others) writeFileSync(join(folder, name), "");
+  expect(
+    await quorate(
+      "backup",
+      folder,
+      "--keep",
+      "2",
+      "--endpoints",
+      "127.0.0.1:1",
+      "--timeout",
+      "100",
+    ),
+  ).toMatchObject({ stdout: "" });
+  expect(readdirSync(folder).toSorted()).toEqual(others);
+  expect(await quorate("backup", folder, "--keep", "2", ...at)).toMatchObject({ code: 0 });
+  expect(readdirSync(folder).toSorted()).toEqual([
+    "notes",
+    others[2],
+    expect.stringMatching(/backup$/),
+  ]);
+});
