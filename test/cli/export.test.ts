@@ -1,14 +1,17 @@
 /** Tests of `quorate export` and `import`, and of backups in pipes and folders. */
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../src/index.ts";
 import type { KvClient } from "../../src/index.ts";
 import { exportBackup, importFile } from "../../src/tools/admin/index.ts";
+import type { ExportCounts } from "../../src/tools/admin/index.ts";
 import {
   clusterArguments,
   freePorts,
@@ -58,6 +61,9 @@ async function linesOf({ folder, at }: Store, prefix?: string): Promise<readonly
   return lines.slice(1, -1);
 }
 
+const lasting = async (store: Store): Promise<string[]> =>
+  (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
+
 function fileWith({ folder }: Store, lines: readonly (object | string)[], header = {}): string {
   const all = [{ type: "header", format: 1, ...header }, ...lines, { type: "end" }];
   const path = join(folder, "export");
@@ -66,6 +72,15 @@ function fileWith({ folder }: Store, lines: readonly (object | string)[], header
     all.map((line) => (typeof line === "string" ? line : JSON.stringify(line))).join("\n"),
   );
   return path;
+}
+
+async function addDeadLetter({ db }: Store, data: string): Promise<void> {
+  const [mail, stop] = [db.queue("mail"), new AbortController()];
+  await mail.enqueue(data, { id: "a" });
+  const working = mail.work((job) => job.deadLetter("no such address"), { signal: stop.signal });
+  await expect(mail.result("a")).rejects.toThrow("no such address");
+  stop.abort();
+  await working;
 }
 
 const keys = (count: number): object[] =>
@@ -79,6 +94,7 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
     "\u{1F600}": null,
     "\uFFFD": [{ $bytes: "AA==" }],
     large: "\0".repeat(150_000),
+    deep: JSON.parse("[".repeat(100) + "]".repeat(100)) as [],
   };
   for (const [key, value] of Object.entries(values)) await db.put(key, value);
   await db.put("\u{1F600} ends", 1, { ttlMs: 600_000 });
@@ -94,19 +110,17 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
 
   const exported = await piped("", "export", ...from.at);
   expect(exported.stderr).toBe(
-    "Exported 6 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 keys of leases, 1 locks and 0 started sagas.\n",
+    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 keys of leases, 1 locks and 0 started sagas.\n",
   );
   const imported = await piped(exported.stdout, "import", "-", ...to.at);
   expect(String(imported.stdout) + imported.stderr).toBe(
-    "Imported 6 keys, 4 jobs and 2 schedules.\n",
+    "Imported 7 keys, 4 jobs and 2 schedules.\n",
   );
 
   for (const [key, value] of Object.entries(values))
     expect((await to.db.get(key)).value).toEqual(value);
   for (const key of ["\u{1F600} ends", "\uFFFD ends"])
     expect((await to.db.get(key)).expiresInMs).toBeGreaterThan(500_000);
-  const lasting = async (store: Store): Promise<string[]> =>
-    (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
   const lines = await lasting(to);
   expect(lines).toEqual(await lasting(from));
   const jobs = lines
@@ -120,12 +134,56 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
   ]);
 });
 
+test("jobs that wait for a key keep their order, even if they were added at the same time", async () => {
+  const store = await startStore();
+  const mail = store.db.queue("mail");
+  await mail.enqueue("running", { id: "e", key: "ann" });
+  const [started, finish] = [new AbortController(), new AbortController()];
+  const hold = async (): Promise<void> => {
+    started.abort();
+    if (!finish.signal.aborted) await once(finish.signal, "abort");
+  };
+  const working = mail.work(hold, { signal: finish.signal });
+  await once(started.signal, "abort");
+  await store.db.transaction((tx) => {
+    for (const id of ["d", "b", "e", "c", "a"]) tx.enqueue("mail", id, { id, key: "ann" });
+  });
+  const lines = await linesOf(store);
+  finish.abort();
+  await working;
+  expect(lines.map((line) => (JSON.parse(line) as { data: string }).data).join("")).toBe("dbeca");
+});
+
+test("a backup of version 0.2.0 can be exported", async () => {
+  const lines: string[] = [];
+  const path = fileURLToPath(new URL("../formats/0.2.0/quorate.backup", import.meta.url));
+  for await (const line of exportBackup(path)) lines.push(line);
+  const store = await startStore();
+  const { keys: count, jobs, schedules } = JSON.parse(lines.at(-1) ?? "") as ExportCounts;
+  expect(Math.min(count, jobs, schedules)).toBeGreaterThan(0);
+  const imported = await importFile(store.db, fileWith(store, lines.slice(1, -1)));
+  expect({ ...imported, keys: imported.keys + imported.expired }).toMatchObject({
+    keys: count,
+    jobs,
+    schedules,
+  });
+});
+
+test("an import reads a pipe that has a name", async () => {
+  const store = await startStore();
+  const script = 'cat "$0" | "$@"';
+  const command = [process.execPath, PROGRAM, "import", "/dev/stdin", ...store.at];
+  await promisify(execFile)("sh", ["-c", script, fileWith(store, keys(1)), ...command]);
+  expect((await store.db.get("k0")).value).toBe(0);
+});
+
 test("an import that is interrupted goes on, and adds nothing again that has gone meanwhile", async () => {
   const store = await startStore();
   const { db } = store;
   const path = fileWith(store, [{ type: "job", queue: "mail", id: "a", data: 1 }, ...keys(1200)]);
-  const onProgress = (line: number): void => expect(line).toBeLessThan(500);
-  await expect(importFile(db, path, { onProgress })).rejects.toThrow("500");
+  await expect(
+    importFile(db, path, { onProgress: (line) => expect(line).toBeLessThan(500) }),
+  ).rejects.toThrow("500");
   await Promise.all([db.delete("k0"), db.queue("mail").cancel("a")]);
   expect(await importFile(db, path)).toMatchObject({ keys: 700, jobs: 0, repeated: 501 });
   expect((await db.get("k0")).value).toBeUndefined();
@@ -157,11 +215,7 @@ test("an import keeps values that are too large for one transaction together", a
 
 test("dead letters are exported, and imported only as waiting jobs", async () => {
   const store = await startStore();
-  const mail = store.db.queue("mail");
-  await mail.enqueue("hello", { id: "a" });
-  const worker = mail.work((job) => job.deadLetter("no such address"));
-  await expect(mail.result("a")).rejects.toThrow("no such address");
-  await worker.stop();
+  await addDeadLetter(store, "hello");
   const lines = await linesOf(store);
   expect(lines.map((line): unknown => JSON.parse(line))).toMatchObject([
     { type: "dead-letter", queue: "mail", id: "a", reason: "no such address", data: "hello" },
@@ -173,6 +227,17 @@ test("dead letters are exported, and imported only as waiting jobs", async () =>
   expect(await importFile(store.db, path)).toMatchObject({ jobs: 0, deadLetters: 1 });
   expect(await importFile(store.db, path, { redrive: true })).toMatchObject({ jobs: 1 });
   expect(await store.db.queue("post").get("a")).toMatchObject({ state: "waiting", data: "hello" });
+});
+
+test("an import does not run a dead letter again if a later job had its id", async () => {
+  const store = await startStore();
+  const mail = store.db.queue("mail");
+  await addDeadLetter(store, "older");
+  await mail.enqueue("newer", { id: "a" });
+  const path = fileWith(store, await linesOf(store));
+  const counts = await importFile(store.db, path, { redrive: true, overwrite: true });
+  expect(counts).toMatchObject({ jobs: 1, deadLetters: 1 });
+  expect(await mail.get("a")).toMatchObject({ data: "newer" });
 });
 
 test("an import names a bad line, and changes nothing", async () => {
@@ -227,13 +292,14 @@ test("a backup goes through pipes, and can be checked", async () => {
   expect((await restored.db.get("greeting")).value).toBe("hello");
 });
 
-test("--keep deletes only its own oldest backups", async () => {
+test("--keep deletes only its own oldest backups, and those that were killed", async () => {
   const { at } = await startStore();
   const folder = await temporaryFolder();
   const others = [
     "notes",
     "quorate-20200101T000000000Z.backup",
     "quorate-20210101T000000000Z.backup",
+    "quorate-20220101T000000000Z.backup.7.incomplete",
   ];
   for (const name of others) writeFileSync(join(folder, name), "");
   expect(
@@ -249,6 +315,11 @@ test("--keep deletes only its own oldest backups", async () => {
     ),
   ).toMatchObject({ stdout: "" });
   expect(readdirSync(folder).toSorted()).toEqual(others);
+  for (const name of ["notes", "missing"])
+    expect(await quorate("backup", join(folder, name), "--keep", "2", ...at)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("must be a folder"),
+    });
   expect(await quorate("backup", folder, "--keep", "2", ...at)).toMatchObject({ code: 0 });
   expect(readdirSync(folder).toSorted()).toEqual([
     "notes",

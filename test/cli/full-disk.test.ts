@@ -30,7 +30,10 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
 
   expect(error).toMatchObject({ code: "RAFT_NO_SPACE", outcome: "rejected" });
   expect(log).toMatch(/ warn {2}disk space is low[^]* error the disk has no room for new data/);
-  expect(backup).toMatchObject({ code: 0, stderr: "" });
+  expect(backup).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^The metrics do not show this backup: .*\n$/),
+  });
   // A member with enough room does not flush the last deletes, so the used bytes depend on the timing.
   const space = async () => (await client.status()).space;
   await expect.poll(space, { timeout: 40_000, interval: 200 }).toBe("ok");

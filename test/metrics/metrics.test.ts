@@ -99,7 +99,9 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
   const documented = [...readme.matchAll(/`(quorate_\w+)`/g)].map(([, name]) => name);
   const ofQueues = ["quorate_jobs", "quorate_jobs_finished_total", "quorate_workers"];
   const ofTwoPhase = ["quorate_two_phase_unfinished", "quorate_two_phase_oldest_timestamp_seconds"];
-  expect(new Set(documented)).toEqual(new Set([...names, ...ofQueues, ...ofTwoPhase]));
+  expect(new Set(documented)).toEqual(
+    new Set([...names, ...ofQueues, ...ofTwoPhase, "quorate_backup_timestamp_seconds"]),
+  );
 });
 
 /** Runs the documented program that contains `text`. Returns its exports. */

@@ -1,7 +1,8 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { BOUNDS } from "../../src/raft/util/bounds.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
 import { RaftError } from "../../src/raft/errors.ts";
+import { Metrics } from "../../src/store/metrics/index.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { ClientServer } from "../../src/raft/server/server.ts";
@@ -212,6 +213,22 @@ test("a client with 32,768 queries that wait can still write, but cannot add ano
 
   expect(cancelled).toEqual([`${BOUNDS.waitingQueries} RAFT_OVERLOADED`]);
   expect(world.submitted).toHaveLength(1);
+});
+
+test("the metrics count a failed request, but no query that the client has cancelled", async () => {
+  const metrics = new Metrics();
+  onTestFinished(() => metrics.stop());
+  const world = new World();
+  world.receive({ type: "read", id: 0, query: "wait" }, { type: "read", id: 1, query: "bad" });
+  const [handler] = world.readHandlers;
+  handler?.waiting?.(0, 11, (error) => handler.failed(0, error));
+
+  world.receive({ type: "cancel", id: 2, query: [0] });
+
+  expect(await world.responses()).toHaveLength(3);
+  expect(metrics.text().match(/^quorate_request_errors_total.*/gm)).toEqual([
+    'quorate_request_errors_total{member="n1",code="RAFT_INVALID_COMMAND"} 1',
+  ]);
 });
 
 test("a request that repeats an id is refused, so that no query waits on after the connection", () => {

@@ -536,7 +536,8 @@ export class ClientServer<Query, Result, Answer>
 
   #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
     const { errors } = this.#shared;
-    if (response.type === "failed")
+    // Watches and workers cancel their queries in normal operation.
+    if (response.type === "failed" && response.error !== CANCELLED)
       errors[response.error.code] = (errors[response.error.code] ?? 0) + 1;
     this.#report();
     this.#outbox.add(response, bytes);

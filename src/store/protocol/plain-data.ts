@@ -109,6 +109,11 @@ export function valueFromJson(text: string): KvValue {
   return revived(JSON.parse(text), text.includes(`${BYTES}"`), 1) as KvValue;
 }
 
+/** Like `valueFromJson`, for an object whose fields are values. The object itself does not count as a level. */
+export function fieldsFromJson(text: string): KvValue {
+  return revived(JSON.parse(text), text.includes(`${BYTES}"`), 0) as KvValue;
+}
+
 /**
  * Returns the data of a stored text. Members do not parse such texts, so it can be invalid. Then the result is the text itself: one bad
  * record must not stop the readers of the others, and every application could have stored a string.

@@ -8,10 +8,13 @@ import type { Backup } from "../../raft/interfaces/state-machine.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
-import type { Letter } from "../../store/state/jobs/dead-letters.ts";
+import { isInLine, SUCCESSOR } from "../../store/state/jobs/backlog.ts";
+import { letterKey } from "../../store/state/jobs/dead-letters.ts";
+import type { Letter, Namesakes } from "../../store/state/jobs/dead-letters.ts";
 import type { Job, JobContent, Successor } from "../../store/state/jobs/records.ts";
 import type { Schedule } from "../../store/state/jobs/schedules.ts";
 import type { KeyExpiry } from "../../store/state/keys.ts";
+import type { LinkedList } from "../../store/state/linked-records.ts";
 import { plainCodec, versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
@@ -49,7 +52,7 @@ export async function checkBackup(path: string): Promise<BackupSummary> {
 
 /**
  * Yields the lines for the backup of a store, without line breaks, and returns their numbers. Its memory does not grow with the keys, and by
- * about 100 bytes with each job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
+ * a few hundred bytes with each job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
  */
 export async function* exportBackup(
   path: string,
@@ -119,38 +122,67 @@ async function* keysIn(
 const NO_EXPIRY: KeyExpiry = { lease: undefined, deadline: undefined };
 
 /** A line, and the numbers by which it is sorted. */
-type Ranked = readonly [line: string, ...rank: number[]];
+type Ranked = readonly [line: string, part: number, order: number];
 
-/** A job that holds its key comes first, and the others in the order in which they became due. Of two jobs with one id, the later one counts. */
+/** The parts of the jobs. An import adds them in this order, so each key gets the same line again. */
+const [DUE, BLOCKED, LATER] = [0, 1, 2];
+
+/** Yields the jobs. If two have the same id, the later one replaces the other, as with `enqueue`. */
 async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ranked> {
-  for await (const [, bytes] of recordsOf(snapshot, "jobs")) {
+  const places = await placesInLines(snapshot);
+  for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
     const job = decoded<Job>(bytes);
     if (job.progress !== undefined) counts.sagas += 1;
     if (job.progress !== undefined || job.hasSuccessor || job.withdrawal !== undefined) continue;
     const { queue, id, state, holdsKey, time, order } = job;
     const isLater = state === "delayed" && !holdsKey;
     const at = isLater ? dateOf(job.at ?? origin + time) : undefined;
+    const [line, place] = [jobLine({ type: "job", queue, id, at }, job), places.get(key)];
     counts.jobs += 1;
-    yield [jobLine({ type: "job", queue, id, at }, job), Number(!holdsKey), time, order];
+    yield place === undefined ? [line, isLater ? LATER : DUE, order] : [line, BLOCKED, place];
   }
   for await (const [key, bytes] of recordsOf(snapshot, "job-successors")) {
     const successor = decoded<Successor>(bytes);
     const [queue, id] = splitAtQueue(key);
-    const isDue = successor.place === "blocked" || successor.place === "holding";
-    const at = isDue ? undefined : dateOf(successor.at ?? origin + successor.dueAt);
+    const at = isInLine(successor) ? undefined : dateOf(successor.at ?? origin + successor.dueAt);
+    const line = jobLine({ type: "job", queue, id, at }, successor);
     counts.jobs += 1;
-    yield [jobLine({ type: "job", queue, id, at }, successor), 1, successor.dueAt, Infinity];
+    yield [line, at === undefined ? BLOCKED : LATER, places.get(SUCCESSOR + key) ?? -1];
   }
 }
 
+/** Numbers the jobs and successors that wait for a key. Only their links tell their order, because many can be added at one time. */
+async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, number>> {
+  const links = new Map<string, string | undefined>();
+  for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
+    const { state, next } = decoded<Job>(bytes);
+    if (state === "blocked") links.set(key, next);
+  }
+  for await (const [key, bytes] of recordsOf(snapshot, "job-successors"))
+    links.set(SUCCESSOR + key, decoded<Successor>(bytes).next);
+  const places = new Map<string, number>();
+  for await (const [, bytes] of recordsOf(snapshot, "job-keys")) {
+    let name = decoded<LinkedList>(bytes).first;
+    for (; name !== undefined && !places.has(name); name = links.get(name))
+      places.set(name, places.size);
+  }
+  return places;
+}
+
 async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<string> {
+  const older = new Set<string>();
+  for await (const [key, bytes] of recordsOf(snapshot, "dead-letter-ids")) {
+    const { positions, supersededUpTo } = decoded<Namesakes>(bytes);
+    for (const position of positions)
+      if (position <= supersededUpTo) older.add(letterKey(splitAtQueue(key)[0], position));
+  }
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
     const { id, reason, attempt: attempts, progress } = letter;
     counts[progress === undefined ? "deadLetters" : "sagas"] += 1;
-    const [queue] = splitAtQueue(key);
+    const [[queue], isSuperseded] = [splitAtQueue(key), older.has(key)];
     if (progress === undefined)
-      yield jobLine({ type: "dead-letter", queue, id, reason, attempts }, letter);
+      yield jobLine({ type: "dead-letter", queue, id, reason, attempts, isSuperseded }, letter);
   }
 }
 
@@ -170,19 +202,16 @@ async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
   // The open file remains, and no end of the process can leave it behind.
   rmSync(folder, { recursive: true });
   try {
-    const places: number[][] = [];
+    const places: Record<"part" | "order" | "start" | "length", number>[] = [];
     let end = 0;
-    for await (const [line, ...rank] of all) {
+    for await (const [line, part, order] of all) {
       const bytes = Buffer.from(line);
       writeFileSync(file, bytes);
-      places.push([end, bytes.length, ...rank]);
+      places.push({ part, order, start: end, length: bytes.length });
       end += bytes.length;
     }
-    places.sort((left, right) => {
-      const at = left.findIndex((each, position) => position > 1 && each !== right[position]);
-      return at === -1 ? 0 : (left[at] ?? 0) - (right[at] ?? 0);
-    });
-    for (const [start = 0, length = 0] of places) {
+    places.sort((left, right) => left.part - right.part || left.order - right.order);
+    for (const { start, length } of places) {
       const bytes = Buffer.allocUnsafe(length);
       yield bytes.toString("utf8", 0, readSync(file, bytes, 0, length, start));
     }
@@ -208,6 +237,7 @@ function splitAtQueue(key: string): readonly [queue: string, rest: string] {
   return [key.slice(0, at), key.slice(at + 1)];
 }
 
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- The table decides the type.
 function decoded<Value>(bytes: Uint8Array): Value {
   return plainCodec<Value>().decode(bytes);
 }

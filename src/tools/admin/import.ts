@@ -3,7 +3,7 @@
  * after the content of the file. So a repeated import skips what an earlier one has added.
  */
 
-import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { anything, checkOptions, format, isObject } from "../../raft/util/check-options.ts";
 import type { KvClient } from "../../store/client/client.ts";
 import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
@@ -23,7 +23,7 @@ import type { Line } from "./lines.ts";
 export interface ImportOptions {
   /** Whether keys, jobs and schedules that exist are replaced. Default false. */
   readonly overwrite?: boolean | undefined;
-  /** Whether dead letters are added as waiting jobs. By default they are left out. */
+  /** Whether dead letters are added as waiting jobs. By default they are left out, and always if a later job had their id. */
   readonly redrive?: boolean | undefined;
   /** Called after each batch with the number of its last line, and that of the file. */
   readonly onProgress?: ((line: number, lines: number) => void) | undefined;
@@ -61,6 +61,8 @@ export async function importFile(
   { overwrite = false, redrive = false, onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
   const { machines, lines } = await checkFile(path);
+  // This comes first, because it has a time limit if the cluster does not answer.
+  const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
   await checkVersions(db, machines);
   const counts = {
     keys: 0,
@@ -72,7 +74,6 @@ export async function importFile(
     deadLetters: 0,
   };
   const job = { db, overwrite, counts, name: `_import/${await hashOf(path)}` };
-  const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
   let [batch, bytes] = [[] as Item[], 0];
   for await (const line of linesIn(path)) {
     const item = itemOf(line);
@@ -87,10 +88,14 @@ export async function importFile(
       const isKept = !overwrite && schedules.has(name);
       if (!isKept) await db.schedule(name, options);
       counts[isKept ? "kept" : "schedules"] += 1;
-    } else if (item?.kind === "deadLetters" && !redrive) counts.deadLetters += 1;
-    else if (item !== undefined) [bytes] = [bytes + line.bytes.length, batch.push(item)];
+    } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
+      counts.deadLetters += 1;
+    else if (item !== undefined) {
+      batch.push(item);
+      bytes += line.bytes.length;
+    } else if (line.type === "end") return counts;
   }
-  return counts;
+  throw new RaftError("RAFT_STORAGE_FAILED", `${path} is a pipe, or has changed during the import`);
 }
 
 /** Returns the versions in the header, and the number of the last line. */
@@ -160,7 +165,7 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
     };
   }
   if (type !== "job" && type !== "dead-letter") return undefined;
-  const { queue: name, data, at, reason: _, attempts: __, ...others } = fields;
+  const { queue: name, data, at, reason: _, attempts: __, isSuperseded: ___, ...others } = fields;
   const [queue, options] = [name as string, { ...others, at: dateOfField("at", at) } as JobOptions];
   encodeCommand(enqueueOperation(queue, data, options, { next: () => "id" }));
   return {

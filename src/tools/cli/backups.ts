@@ -1,6 +1,13 @@
 /** Gets the state of a cluster, and gives the standard input a file, for the commands that read and write backups and exports. */
 
-import { createWriteStream, mkdtempSync, rmSync } from "node:fs";
+import {
+  createReadStream,
+  createWriteStream,
+  existsSync,
+  mkdtempSync,
+  rmSync,
+  statSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -34,8 +41,8 @@ export async function saveState(flags: ClientFlags, path: string, force = false)
   );
   const close = () => Promise.all([...members.values()].map((member) => member.close()));
   return await withStop(async (stop) => {
-    // The next part of the state never arrives then, so the incomplete file is deleted.
-    onAbort(stop, () => void close());
+    // The next part of the state never arrives then, so the incomplete file is deleted. A pipe may never be read.
+    onAbort(stop, () => (path === STANDARD ? process.exit(1) : void close()));
     try {
       const { chunks, ...captured } = await captureAt(members);
       const backup = { ...captured, chunks: withProgress(chunks), createdAt: Date.now() };
@@ -54,16 +61,18 @@ export async function saveState(flags: ClientFlags, path: string, force = false)
   });
 }
 
-/** Calls `use` with the path of a file, or with that of a copy of the standard input. Commands read their input more than once. */
+/** Calls `use` with the path of a file, or with that of a copy of the standard input or a pipe. Commands read their input more than once. */
 export function withInput<Value>(
   path: string,
   use: (path: string) => Promise<Value>,
 ): Promise<Value> {
-  if (path !== STANDARD) return use(path);
-  if (process.stdin.isTTY) throw new UsageError("the standard input must be a file or a pipe");
+  if (path !== STANDARD && !(existsSync(path) && statSync(path).isFIFO())) return use(path);
+  if (path === STANDARD && process.stdin.isTTY)
+    throw new UsageError("the standard input must be a file or a pipe");
   return withTemporaryFile(async (copy) => {
-    await pipeline(process.stdin, createWriteStream(copy)).catch((error: unknown) => {
-      throw storageFailure(error, `cannot copy the standard input to ${copy}`);
+    const input = path === STANDARD ? process.stdin : createReadStream(path);
+    await pipeline(input, createWriteStream(copy)).catch((error: unknown) => {
+      throw storageFailure(error, `cannot copy the input to ${copy}`);
     });
     return await use(copy);
   });

@@ -11,7 +11,7 @@ import type { DueTime, Job, JobContent, JobRecords, Queue, Successor } from "./r
 const ORDER_DIGITS = 16;
 
 /** In the line of a key and in a deadline, this prefix names the successor of a job. No name of a queue contains it. */
-const SUCCESSOR = "\0";
+export const SUCCESSOR = "\0";
 
 /** The new content and time of a job. */
 type Change = JobContent & DueTime & Pick<Job, "sharedLosses">;

@@ -42,7 +42,7 @@ export type Letter = Omit<DeadLetter, "isSuperseded" | "diedAt"> & Death;
 type Listed = Letter & Pick<DeadLetter, "isSuperseded">;
 
 /** The dead letters with one id. */
-interface Namesakes {
+export interface Namesakes {
   /** Their positions, in ascending order. */
   readonly positions: readonly number[];
   /** Those up to this position are older than another job with the id. */
@@ -201,7 +201,7 @@ export function lengthOfJob({
   return id.length + data.length + key.length + group.length + progress.length;
 }
 
-function letterKey(queue: string, number: number): string {
+export function letterKey(queue: string, number: number): string {
   return `${queue}\0${String(number).padStart(NUMBER_DIGITS, "0")}`;
 }
 

@@ -1,6 +1,6 @@
 /** `quorate backup` writes the state of a cluster to a file, `check-backup` checks it, and `restore` creates a new cluster from it. */
 
-import { readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { checkBackup, foundCluster, readBackup } from "../../admin/index.ts";
@@ -28,6 +28,8 @@ import { print, printError } from "../terminal.ts";
 
 /** The names of the files of `--keep`. Their order is that of their times. */
 const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
+/** The file of such a backup whose process was killed. */
+const KILLED = /^quorate-\d{8}T\d{9}Z\.backup\.\d+\.incomplete$/;
 
 export function backup(command: Command): void {
   const keep = "FILE is a folder: add a backup to it, and delete all but the last N";
@@ -89,18 +91,20 @@ async function save(
     throw new UsageError(
       "with -, the standard output must be a file or a pipe, and --keep is not possible",
     );
+  if (keep !== undefined && !(existsSync(given) && statSync(given).isDirectory()))
+    throw new UsageError(
+      `with --keep, FILE must be a folder that exists, got ${JSON.stringify(given)}`,
+    );
   const name = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}.backup`;
   const file = keep === undefined ? given : join(given, name);
   if (!force && file !== STANDARD) assertAbsent(file);
   const saved = await saveState(flags, file, force);
   if (keep !== undefined) {
+    const all = readdirSync(given).toSorted().toReversed();
     // The new file stays even if the clock was set back.
-    const others = readdirSync(given).filter((each) => KEPT.test(each) && each !== name);
-    for (const old of others
-      .toSorted()
-      .toReversed()
-      .slice(keep - 1))
-      rmSync(join(given, old));
+    const old = all.filter((each) => KEPT.test(each) && each !== name).slice(keep - 1);
+    const killed = all.filter((each) => KILLED.test(each) && each < name);
+    for (const each of [...old, ...killed]) rmSync(join(given, each), { force: true });
   }
   const report = file === STANDARD ? printError : print;
   const place = file === STANDARD ? "the standard output" : file;

@@ -54,7 +54,8 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
             `Imported ${keys} keys, ${jobs} jobs and ${schedules} schedules.`,
             kept > 0 && `Kept ${kept} that exist already. --overwrite replaces them.`,
             expired > 0 && `Skipped ${expired} expired keys.`,
-            deadLetters > 0 && `Left out ${deadLetters} dead letters. --redrive runs them again.`,
+            deadLetters > 0 &&
+              `Left out ${deadLetters} dead letters. --redrive runs them again, unless a later job had their id.`,
             repeated > 0 &&
               `Skipped ${repeated} lines that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
           ];
