@@ -25,6 +25,9 @@ interface Drill {
   readonly measure: (lab: Lab) => Promise<number>;
 }
 
+/** Makes a fault. `db` is the client that is measured afterwards. */
+type Fail = (lab: Lab, db: KvClient) => unknown;
+
 /** A message or a disk sync takes up to a millisecond in these runs. */
 const WORK_MS = 20;
 /** The followers campaign in turns of 25 ms, and the client must find the winner. */
@@ -40,7 +43,17 @@ const kill = (lab: Lab): void => lab.simulation.crash(lab.leader.slot);
 const freeze = (lab: Lab): void => lab.freeze(lab.leader);
 
 const DRILLS: Readonly<Record<DrillName, Drill>> = {
-  "killed-leader": failover("the leader was killed", 0, kill),
+  "killed-leader": failover("the leader was killed", 0, async (lab, db) => {
+    // A client must be as fast after many failovers as after its first.
+    for (let earlier = 0; earlier < 5; earlier += 1) {
+      const { slot } = lab.leader;
+      kill(lab);
+      await db.put(lab.name(), 1);
+      lab.simulation.start(slot);
+      await lab.sleep(ELECTION_TIMEOUT_MS + 4 * HEARTBEAT_MS);
+    }
+    kill(lab);
+  }),
   "killed-after-lease-read": failover("a lease read and a kill of the leader", 200, kill, true),
   "frozen-leader": failover("the leader has frozen", 150, freeze),
   "frozen-after-lease-read": failover("a lease read and a freeze of the leader", 200, freeze, true),
@@ -331,23 +344,23 @@ async function runRound(lab: Lab, { subject, measure }: Drill): Promise<number> 
   return timeMs ?? Infinity;
 }
 
-function pauseOfWrites(cause: string, maxMs: number, fail: (lab: Lab) => unknown): Drill {
+function pauseOfWrites(cause: string, maxMs: number, fail: Fail): Drill {
   return {
     subject: `the pause of writes after ${cause}`,
     maxMs,
     async measure(lab) {
       const { db } = await lab.client();
-      await fail(lab);
+      await fail(lab, db);
       return lab.time(db.put(lab.name(), 1));
     },
   };
 }
 
 /** `waitMs` is the time until the election begins. */
-function failover(cause: string, waitMs: number, fail: (lab: Lab) => void, reads = false): Drill {
-  const drill = pauseOfWrites(cause, waitMs + ELECTION_MS, async (lab) => {
+function failover(cause: string, waitMs: number, fail: Fail, reads = false): Drill {
+  const drill = pauseOfWrites(cause, waitMs + ELECTION_MS, async (lab, db) => {
     if (reads) await (await lab.client()).db.get("_lab", { consistency: "lease" });
-    fail(lab);
+    await fail(lab, db);
   });
   // The wait begins with the last heartbeat.
   return { ...drill, minMs: waitMs - HEARTBEAT_MS, hasGrace: true };

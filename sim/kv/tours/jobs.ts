@@ -73,6 +73,8 @@ export const waitingJobs: Tour = async ({ store, clock }, name) => {
   await topic.publish(3, { id: "e" });
   await store.transaction((tx) => tx.enqueue(definition, 4, { id: "f", delayMs: MONTH_MS }));
   await failureOf("a job in a full queue", queue.enqueue(5), "RAFT_OVERLOADED");
+  const adding = store.transaction((tx) => tx.enqueue(definition, 5));
+  await failureOf("a transaction with a job for a full queue", adding, "RAFT_OVERLOADED");
   const subscriptions = (await store.listSubscriptions()).filter((each) => each.topic === name);
   expect("the subscriptions", subscriptions, [{ topic: name, queue: name }]);
   await topic.unsubscribe(definition);

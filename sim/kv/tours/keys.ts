@@ -1,6 +1,7 @@
 /** Tours of values, ranges, leases and channels. */
 
 import type { ScanOptions } from "../../../src/store/protocol/ranges.ts";
+import type { Process } from "../process.ts";
 import { AMOUNT, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
@@ -43,7 +44,23 @@ export const values: Tour = async ({ store, clock }, name, signal) => {
   expect("the cache of a table", [cache.has("a"), cache.get("c"), cache.size], [false, 2, 2]);
   const [state] = await itemsOf(amounts.watch({ key: "c", signal }), 1);
   expect("the state of a watch", state?.changes[0]?.value, 2);
+  expect("a read that has waited for another transaction", await readInLine(store, `${name}/t`), 2);
 };
+
+/** After its conflict, the first transaction keeps the second one waiting. It has read 1, but the key was 2 when the second one started. */
+async function readInLine(store: Process["store"], key: string): Promise<unknown> {
+  let runs = 0;
+  let second: Promise<unknown> | undefined;
+  await store.transaction(async (tx) => {
+    await tx.get(key);
+    if ((runs += 1) > 2) return;
+    await store.put(key, runs);
+    if (runs === 1) return tx.put(key, 0);
+    second = store.transaction((other) => other.get(key));
+    second.catch(() => undefined);
+  });
+  return await second;
+}
 
 export const ranges: Tour = async ({ store, rng }, name) => {
   const rows = store.table<number>(name);
