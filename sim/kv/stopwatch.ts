@@ -311,8 +311,9 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
     // The faults of the last drill may have made some nodes patient.
     lab.restartsAll = name !== schedule.drills?.[0];
     while (times.length < ROUNDS && safety.violation === undefined) {
-      const timeMs = await runRound(lab, drill);
-      const text = `${drill.subject} is ${Math.round(timeMs)} ms`;
+      // The clock of a client can be a little fast.
+      const timeMs = Math.round(await runRound(lab, drill));
+      const text = `${drill.subject} is ${timeMs} ms`;
       recorder.emit({ type: "operator", node: lab.leader.slot, text });
       times.push(timeMs);
     }
@@ -322,7 +323,7 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
     const maxMs = Math.max(drill.maxMs, graceMs && graceMs + ELECTION_TIMEOUT_MS) + WORK_MS;
     const [, medianMs = minMs] = times.toSorted((a, b) => a - b);
     if (medianMs >= minMs && medianMs <= maxMs) continue;
-    const text = `${drill.subject} is ${Math.round(medianMs)} ms, expected ${Math.round(minMs)} to ${maxMs}`;
+    const text = `${drill.subject} is ${medianMs} ms, expected ${Math.round(minMs)} to ${maxMs}`;
     safety.report("L17", text, undefined);
   }
   return [];
