@@ -109,7 +109,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       async (lab) => {
         // Only the paused leader and its successor learn of a pause that has caused an election.
         for (let pauses = lab.followers.length / 2; pauses > 0; pauses -= 1) {
-          lab.leader.pauseUntil(1000 * (lab.now + 200));
+          lab.leader.pauseUntil(lab.simulation.scheduler.nowUs + 200_000);
           await lab.sleep(1000);
         }
         lab.restartsAll = true;
@@ -394,7 +394,8 @@ async function stepsDown(lab: Lab, fail: () => void): Promise<number> {
 }
 
 function hang(lab: Lab, processes: readonly SimProcess[]): void {
-  for (const { disk } of processes) disk.device.stalledUntilUs = 1000 * (lab.now + MAX_ROUND_MS);
+  for (const { disk } of processes)
+    disk.device.stalledUntilUs = lab.simulation.scheduler.nowUs + 1000 * MAX_ROUND_MS;
 }
 
 async function repair(lab: Lab): Promise<number> {

@@ -249,7 +249,7 @@ export class SimNetwork {
       const current = this.at(packet.to);
       const waitUs = Math.max(link.cloggedUntilUs, current?.actor.gateUs ?? 0) - scheduler.nowUs;
       if (waitUs > 0) {
-        transit.event = scheduler.after(waitUs, KIND.deliver, undefined, arrive);
+        transit.event = scheduler.after(Math.ceil(waitUs), KIND.deliver, undefined, arrive);
         return;
       }
       link.remove(transit);
