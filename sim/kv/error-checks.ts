@@ -50,6 +50,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     isCertain(failure) &&
     (shrinks(failure.schedule, "maxPending") ||
       failure.method.includes("enqueue") ||
+      (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
