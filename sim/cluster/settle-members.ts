@@ -7,6 +7,7 @@
  * If a change adds a disk that is lost since, the operator cancels it.
  */
 
+import { shrinks } from "../schedule/limits.ts";
 import {
   activeConfiguration,
   has,
@@ -115,7 +116,9 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
     const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
     await scheduler.run(scheduler.nowUs + withinUs + timeoutUs(simulation), areDone);
     if (safety.violation !== undefined) return;
-    const failed = calls.find(({ outcome }) => outcome !== "ok");
+    // Calls from the time of the faults can still fill a client with a small limit.
+    const excuse = shrinks(simulation.schedule, "maxPending") ? "RAFT_OVERLOADED" : "";
+    const failed = calls.find(({ outcome, error }) => outcome !== "ok" && error !== excuse);
     if (isFound && failed === undefined) continue;
     const who = failed === undefined ? "the leader" : `client ${failed.client + 1}`;
     return safety.report(

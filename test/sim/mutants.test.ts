@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -23,6 +23,12 @@ describe("mutants", () => {
         cpSync(join(root, file), join(own, file));
       expect(() => mutate(own, changes)).not.toThrow();
       expect(() => mutate(own, WITHOUT_ASSERTIONS)).not.toThrow();
+      // A module that a mutant imports can have moved.
+      for (const { file } of changes)
+        for (const [, path = ""] of readFileSync(join(own, file), "utf8").matchAll(
+          /from "(\..*)";/g,
+        ))
+          expect(existsSync(join(root, file, "..", path)), path).toBe(true);
     },
   );
 
