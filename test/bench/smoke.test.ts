@@ -170,5 +170,5 @@ test("closing the terminal leaves no temporary folder", async () => {
   for await (const text of running.stderr.setEncoding("utf8"))
     if (String(text).includes("warming up")) running.kill("SIGHUP");
   await ended;
-  expect(await readdir(folder)).toEqual(["bench.html"]);
+  expect(await readdir(folder)).toEqual([]);
 });

@@ -18,6 +18,7 @@ const COMPILER = `
   const fs = require("node:fs");
   console.log("compiled");
   fs.cpSync("src/tools/cli/main.ts", "dist/src/tools/cli/main.js");
+  fs.cpSync("sim/playground/build.ts", "dist/sim/playground/build.js");
   process.exitCode = fs.readFileSync("src/tools/cli/main.ts", "utf8") === "wrong" ? 2 : 0;`;
 
 const BUNDLER = `
@@ -41,6 +42,7 @@ async function smallProject() {
   cpSync(new URL("../../build.mjs", import.meta.url), join(folder, "build.mjs"));
   write("node_modules/typescript/bin/tsc", COMPILER);
   write("bundle.mjs", BUNDLER);
+  write("sim/playground/build.ts", "");
   write("package.json", '{ "exports": {} }');
   return { folder, program, write, build };
 }
