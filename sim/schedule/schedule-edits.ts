@@ -266,7 +266,8 @@ function oddities({
   return (
     Object.keys(raft).length +
     Object.keys(snapshot).length +
-    Object.keys({ ...inbox, ...rest.limits, ...rest.drills }).length +
+    Object.keys({ ...inbox, ...rest.limits }).length +
+    (rest.drills?.length ?? 0) +
     differences(network, PLAIN_NETWORK) +
     differences(disk, PLAIN_DISK) +
     (stateOnDisk === undefined ? 0 : 1 + Object.keys(stateOnDisk).length) +

@@ -52,11 +52,21 @@ function shapeProblem(name: string, found: unknown, model: unknown): string | un
   );
 }
 
+function isLimit([name, value]: [string, unknown]): boolean {
+  return Object.hasOwn(USUAL_LIMITS, name) && Number.isSafeInteger(value) && Number(value) >= 0;
+}
+
 /** Returns the first invalid value of a schedule whose types are correct. */
 function problemOf(found: unknown): string | undefined {
-  const { nodes, founders = nodes, operations, faults, disk, limits = {}, drills = [] } = found as Schedule;
-  const isLimit = ([name, value]: [string, unknown]): boolean =>
-    Object.hasOwn(USUAL_LIMITS, name) && Number.isSafeInteger(value) && Number(value) >= 0;
+  const {
+    nodes,
+    founders = nodes,
+    operations,
+    faults,
+    disk,
+    limits = {},
+    drills = [],
+  } = found as Schedule;
   if (kindOf(limits) !== "object" || !Object.entries(limits).every(isLimit))
     return `limits must have whole numbers for some of ${Object.keys(USUAL_LIMITS).join(", ")}`;
   if (!Array.isArray(drills) || !drills.every((name) => DRILL_NAMES.includes(name)))

@@ -8,7 +8,7 @@ import type { SagaStep } from "../../../src/store/client/jobs/saga.ts";
 import type { JobState } from "../../../src/store/protocol/jobs.ts";
 import { defineQueue } from "../../../src/store/protocol/new-jobs.ts";
 import { withoutFrames } from "../process.ts";
-import { AMOUNT, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
 export const settings: Tour = async ({ store }, name) => {
@@ -56,7 +56,7 @@ export const settings: Tour = async ({ store }, name) => {
 export const waitingJobs: Tour = async ({ store, clock }, name) => {
   const definition = defineQueue(name, AMOUNT);
   const queue = store.queue(definition);
-  const at = new Date(clock.wallTime() + MONTH_MS);
+  const at = dateAt(clock.wallTime() + MONTH_MS);
   await queue.configure({ maxWaiting: 6, keep: { jobs: 5, ageMs: MONTH_MS }, backoff: null });
   await failureOf("a job against its schema", queue.enqueue(-1), "RAFT_INVALID_COMMAND");
   const added = await queue.enqueueMany([
@@ -160,9 +160,8 @@ export const sagas: Tour = async ({ store }, name, signal) => {
   /** The steps that have used each idempotency key. */
   const users = new Map<string, Set<string>>();
   const seen = new Set<string>();
+  const use = (key: string, id: string): unknown => users.set(key, new Set(users.get(key)).add(id));
   const stepOf = (step: string, fails: boolean): SagaStep<boolean> => {
-    const use = (key: string, id: string): unknown =>
-      users.set(key, new Set(users.get(key)).add(id));
     return {
       name: step,
       run(isDoomed, { id, idempotencyKey, results, fail }) {

@@ -2,12 +2,12 @@
 
 import type { ScanOptions } from "../../../src/store/protocol/ranges.ts";
 import type { Process } from "../process.ts";
-import { AMOUNT, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
 export const values: Tour = async ({ store, clock }, name, signal) => {
   const rows = store.table(name);
-  const value = { at: new Date(clock.wallTime()), bytes: Uint8Array.of(1, 2), list: [null, "ü"] };
+  const value = { at: dateAt(clock.wallTime()), bytes: Uint8Array.of(1, 2), list: [null, "ü"] };
   const { index } = await rows.put("a", value, { ttlMs: MONTH_MS });
   const read = await rows.get("a");
   expect("a value", [read.value, read.modifiedIndex], [value, index]);

@@ -1,7 +1,7 @@
 /** The tour of a machine that uses lifetimes, schemas, ranges, jobs and topics. */
 
 import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
-import { AMOUNT, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
 export const shop = defineMachine("shop", {
@@ -30,7 +30,7 @@ export const shop = defineMachine("shop", {
 export const machines: Tour = async ({ store, clock }, name) => {
   const machine = store.use(shop);
   const stock = store.table(shop, "stock");
-  const at = new Date(clock.wallTime());
+  const at = dateAt(clock.wallTime());
   await failureOf("a command against a schema", machine.stock(name, -1, 1), "RAFT_INVALID_COMMAND");
   await machine.stock(`${name}.brief`, 1, 300);
   const brief = await stock.get(`${name}.brief`);

@@ -12,6 +12,11 @@ export type Tour = (process: Process, name: string, signal: AbortSignal) => Prom
 /** No key with this lifetime ends in a run, although wall clocks are wrong by hours. */
 export const MONTH_MS: number = 30 * 86_400_000;
 
+export function dateAt(time: number): Date {
+  // oxlint-disable-next-line no-restricted-globals -- it reads no clock
+  return new Date(time);
+}
+
 /** A result that differs from what the documents promise. */
 export class Mismatch extends Error {}
 
