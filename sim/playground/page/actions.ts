@@ -14,7 +14,7 @@ import type { Player } from "./player.ts";
 /** A button. Without a click, it is disabled. */
 type Offer = readonly [label: string, hint: string, click: Click | undefined];
 
-/** Returns the click that ends these faults, or that begins `actions` if there are none. */
+/** A click switches a fault on or off: it ends the `active` faults, and otherwise begins `actions`. */
 function toggle(
   { scene }: Player,
   active: readonly ActiveFault[],

@@ -128,8 +128,8 @@ export class ClientLeases {
   }
 
   /**
-   * Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. If the scope has no time limit, that
-   * of the client counts.
+   * Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. Waits until the scope ends. If the scope
+   * has no time limit, waits for the client's `timeoutMs`.
    */
   async own(scope: Scope): Promise<ClientLease> {
     if (this.#own?.isReusable() === true) return this.#own;
