@@ -29,24 +29,27 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
   for (let at = 0; at < count; at += 1) await client.delete(`key ${at}`);
 
   expect(error).toMatchObject({ code: "RAFT_NO_SPACE", outcome: "rejected" });
-  expect(log).toMatch(/ warn {2}disk space is low[^]* error the disk has no room for new data/);
-  expect(backup).toMatchObject({
-    code: 0,
-    stderr: expect.stringMatching(/^The metrics do not show this backup: .*\n$/),
-  });
+  // One flush of the database can skip the level "low" of so small a quota. `test/node/space.test.ts` tests its warning.
+  expect(log).toContain(" error the disk has no room for new data");
+  expect(backup.code).toBe(0);
   // A member with enough room does not flush the last deletes, so the used bytes depend on the timing.
   const space = async () => (await client.status()).space;
   await expect.poll(space, { timeout: 40_000, interval: 200 }).toBe("ok");
   await expect.poll(() => client.put("again", 1), { timeout: PATIENCE_MS }).toBeDefined();
 });
 
-test("quorate members and quorate status name a member whose disk has no room", async () => {
+test("members and status name a member whose disk has no room, and backup still works", async () => {
+  const folder = await temporaryFolder();
   const address = `127.0.0.1:${await freePorts()}`;
-  const place = ["--id", "n1", "--peers", `n1=${address}`, "--data", await temporaryFolder()];
+  const place = ["--id", "n1", "--peers", `n1=${address}`, "--data", join(folder, "n1")];
 
   await startMember("node", ...place, "--reserve-mib", "1000000000").shows(/refuses new data/);
 
   const endpoints = ["--endpoints", address];
   expect((await quorate("members", ...endpoints)).stdout).toContain("The disk of n1 has no room");
   expect((await quorate("status", ...endpoints)).stdout).toContain("(no room for new data)");
+  expect(await quorate("backup", join(folder, "backup"), ...endpoints)).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/^The metrics do not show this backup: .*\n$/),
+  });
 });
