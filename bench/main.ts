@@ -1,4 +1,4 @@
-/** `quorate bench` and `npm run bench`: measures quorate and other systems on this machine, or a running cluster. See docs/benchmark.md. */
+/** `quorate bench` and `npm run bench`: measures quorate and other systems on this machine, or a running cluster. See docs/guides/benchmark.md. */
 
 import { accessSync, constants } from "node:fs";
 import { availableParallelism, cpus, release, tmpdir, totalmem, type } from "node:os";

@@ -157,7 +157,7 @@ const MAX_RTT_MS = 250;
 
 export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
-Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/benchmark.md.
+Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/guides/benchmark.md.
 
   --all                   all sections, with more loads and longer measurements; takes about half an hour
   --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},

@@ -10,144 +10,144 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has no leader, and accepts no writes."
-          guide: docs/operations.md#after-the-loss-of-a-majority
+          guide: docs/guides/operations.md#after-the-loss-of-a-majority
       - alert: QuorateNoMetrics
         expr: absent(quorate_voters)
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "No member reports metrics."
-          guide: docs/operations.md#monitoring
+          guide: docs/guides/operations.md#monitoring
       - alert: QuorateMemberDown
         expr: count by (job, namespace) (quorate_voters > 0) < max by (job, namespace) (quorate_voters)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A voter is down, so the cluster survives one failure less."
-          guide: docs/operations.md#when-a-member-does-not-take-part
+          guide: docs/guides/operations.md#when-a-member-does-not-take-part
       - alert: QuorateMemberBehind
         expr: (quorate_applied_index > 0) < on (job, namespace) group_left max by (job, namespace) (quorate_commit_index offset 2m)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} is more than two minutes behind."
-          guide: docs/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateFrequentElections
         expr: max by (job, namespace) (delta(quorate_term[15m])) > 7
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "There were more than seven elections in 15 minutes."
-          guide: docs/operations.md#when-the-leader-fails
+          guide: docs/guides/operations.md#when-the-leader-fails
       - alert: QuorateSlowDisk
         expr: histogram_quantile(0.99, rate(quorate_sync_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.member }} often needs more than 250 ms for a write."
-          guide: docs/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateDiskFillsUp
         expr: (quorate_disk_room_bytes > 0) < quorate_disk_used_bytes / 4
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The data of {{ $labels.member }} can grow by less than a quarter."
-          guide: docs/operations.md#when-a-disk-fills-up
+          guide: docs/guides/operations.md#when-a-disk-fills-up
       - alert: QuorateDiskFull
         expr: quorate_disk_room_bytes == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The cluster refuses new data, because the disk of {{ $labels.member }} is full."
-          guide: docs/operations.md#when-a-disk-fills-up
+          guide: docs/guides/operations.md#when-a-disk-fills-up
       - alert: QuorateHeapFillsUp
         expr: quorate_memory_bytes{type="heap"} > ignoring (type) 0.8 * quorate_memory_bytes{type="heap-limit"}
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "A member uses more than 80 % of its heap."
-          guide: docs/operations.md#memory
+          guide: docs/guides/operations.md#memory
       - alert: QuorateClockWrong
         expr: quorate_clock_error_seconds != 0 or quorate_clocks_agree == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.member }} does not agree with a majority."
-          guide: docs/operations.md#when-a-clock-is-wrong
+          guide: docs/guides/operations.md#when-a-clock-is-wrong
       - alert: QuorateStatesDiffer
         expr: min by (job, namespace) (quorate_states_equal) == 0
         for: 0m
         labels: { severity: critical }
         annotations:
           summary: "The members do not all have the same data."
-          guide: docs/operations.md#when-the-states-differ
+          guide: docs/guides/operations.md#when-the-states-differ
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The members have not compared their data for two days."
-          guide: docs/operations.md#when-the-states-differ
+          guide: docs/guides/operations.md#when-the-states-differ
       - alert: QuorateNoBackup
         expr: time() - max by (job, namespace) (quorate_backup_timestamp_seconds) > 26 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "There was no backup for 26 hours."
-          guide: docs/operations.md#backups
+          guide: docs/guides/operations.md#backups
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 0m
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.member }} expires within a week."
-          guide: docs/security.md#renew-certificates
+          guide: docs/guides/security.md#renew-certificates
       - alert: QuorateRefusedCallers
         expr: rate(quorate_refused_connections_total[5m]) > 0.1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} keeps refusing connections. Its log says whose, and why."
-          guide: docs/security.md#the-log
+          guide: docs/guides/security.md#the-log
       - alert: QuorateRequestsFail
         expr: sum by (job, namespace) (rate(quorate_request_errors_total{code!="RAFT_NOT_LEADER"}[5m])) > 0.05 * sum by (job, namespace) (rate(quorate_requests_total[5m]))
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "More than 5 % of the requests fail."
-          guide: docs/errors.md
+          guide: docs/reference/errors.md
       - alert: QuorateSlowWrites
         expr: rate(quorate_request_seconds_total{type="write"}[5m]) > 0.5 * rate(quorate_requests_total{type="write"}[5m])
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "Writes take more than half a second on average."
-          guide: docs/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateMixedVersions
         expr: count by (job, namespace) (count by (job, namespace, version) (quorate_build_info)) > 1
         for: 6h
         labels: { severity: warning }
         annotations:
           summary: "An upgrade has not reached all members."
-          guide: docs/operations.md#everyday-tasks
+          guide: docs/guides/operations.md#everyday-tasks
       - alert: QuorateDeadLetters
         expr: max by (job, namespace, queue) (quorate_jobs{state="dead"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} have failed for good."
-          guide: docs/jobs.md#errors-of-jobs
+          guide: docs/guides/jobs.md#errors-of-jobs
       - alert: QuorateNoWorker
         expr: max by (job, namespace, queue) (quorate_jobs{state="waiting"}) > 0 and max by (job, namespace, queue) (quorate_workers) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs wait in the queue {{ $labels.queue }}, which has no worker."
-          guide: docs/jobs.md#look-at-jobs
+          guide: docs/guides/jobs.md#look-at-jobs
       - alert: QuorateTwoPhaseUnfinished
         expr: time() - quorate_two_phase_oldest_timestamp_seconds > 60
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A decided transaction still waits for {{ $labels.source }}."
-          guide: docs/two-phase.md#see-what-is-unfinished
+          guide: docs/guides/two-phase.md#see-what-is-unfinished

@@ -1,5 +1,5 @@
 # Writes a backup each night, and keeps the last seven. Copy them to a place outside of this cluster, too. For certificates, see
-# docs/kubernetes.md#certificates.
+# docs/guides/kubernetes.md#certificates.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,5 +1,5 @@
 # Creates the volume of quorate-0 from a snapshot. Do not start a member with it before "quorate recover --copies" has run: see
-# docs/kubernetes.md#volume-snapshots.
+# docs/guides/kubernetes.md#volume-snapshots.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -4,14 +4,14 @@
 #   kubectl apply --filename kubernetes.yaml
 #
 # The network policy at the end also admits only pods of the same namespace; not every Kubernetes network enforces it. For certificates
-# instead of the secret, which need the lines with #TLS, see docs/kubernetes.md#certificates.
+# instead of the secret, which need the lines with #TLS, see docs/guides/kubernetes.md#certificates.
 
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: quorate
 data:
-  # The names of revoked tokens and certificates, one per line: see docs/security.md#revoke-a-name.
+  # The names of revoked tokens and certificates, one per line: see docs/guides/security.md#revoke-a-name.
   revoked: ""
 ---
 # Gives each pod a name, for example quorate-0.quorate, even before it is ready.

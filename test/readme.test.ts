@@ -24,8 +24,8 @@ import { World } from "./kv/support/world.ts";
 const root = fileURLToPath(new URL("..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
-const machines = textOf("docs/state-machine.md");
-const jobs = textOf("docs/jobs.md");
+const machines = textOf("docs/guides/state-machine.md");
+const jobs = textOf("docs/guides/jobs.md");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -60,7 +60,9 @@ const programsIn = (text: string): readonly string[] =>
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
   const [, queues = ""] = jobs.split("## Queues");
-  const program = programsIn(textOf("docs/store.md") + queues).find((each) => each.includes(text));
+  const program = programsIn(textOf("docs/guides/store.md") + queues).find((each) =>
+    each.includes(text),
+  );
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
   return program;
 }
@@ -70,7 +72,7 @@ test("the README has fewer than 1,250 words", () => {
 });
 
 test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
-  const quote = /\]\((?:\.\.\/)?examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
+  const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
   for (const [, name = "", program = ""] of quotes) {
     // The examples run without a compiler, so they have no types. A quote can leave out what follows the imports.
@@ -99,7 +101,7 @@ const rowsIn = (text: string): readonly string[] =>
 test("the table of speed in the README has the figures of the benchmark", () => {
   const rows = rowsIn(readme);
   expect(rows.length).toBeGreaterThan(3);
-  expect(rowsIn(textOf("docs/benchmark.md"))).toEqual(expect.arrayContaining([...rows]));
+  expect(rowsIn(textOf("docs/guides/benchmark.md"))).toEqual(expect.arrayContaining([...rows]));
 });
 
 /** Returns a new folder for the data of a program. */
@@ -428,7 +430,7 @@ describe("the documented simulation of a state machine", () => {
 test("the documented simulation of a machine fails with the documented message", async () => {
   const run = exampleOf("simulate-machine").replace("simulate({", "simulate({ shrinkRuns: 0,");
   const [, message = "", seed] =
-    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/testing.md")) ?? [];
+    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/testing.md")) ?? [];
   expect(message).not.toBe("");
   expect(withoutNumbers(await simulationOf(run, Number(seed)))).toContain(withoutNumbers(message));
 });
@@ -537,7 +539,7 @@ test("all guides that the sources and the deployment files name exist", () => {
   const broken = paths
     .filter((path) => /^deploy\/|\.ts$/.test(path))
     .flatMap((path) =>
-      [...textOf(path).matchAll(/(?<![\w/])docs\/[\w-]+\.md(?:#[\w-]+)?/g)]
+      [...textOf(path).matchAll(/(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g)]
         .filter(([link]) => !leadsSomewhere("README.md", link))
         .map(([link]) => `${path}: ${link}`),
     );
@@ -555,7 +557,7 @@ test("all npm scripts in the documents exist", () => {
 });
 
 test("the table of entry points matches the exports of the package", async () => {
-  const [table = ""] = textOf("docs/setups.md").split("## Loading the package");
+  const [table = ""] = textOf("docs/reference/setups.md").split("## Loading the package");
   const rows = [...table.matchAll(/^\| `(quorate[^`]*)` \| (.*) \|$/gm)];
   const subpaths = rows.map(([, path = ""]) => path.replace("quorate", "."));
   expect(new Set([...subpaths, "./package.json"])).toEqual(new Set(Object.keys(manifest.exports)));
@@ -570,7 +572,7 @@ test("the table of entry points matches the exports of the package", async () =>
 });
 
 test("the table of errors lists all error codes", () => {
-  const table = textOf("docs/errors.md");
+  const table = textOf("docs/reference/errors.md");
   const rows = table.split("\n").filter((line) => line.startsWith("| `RAFT_"));
   const listed = rows.flatMap((row) =>
     [...(row.split("|")[1] ?? "").matchAll(/RAFT_[A-Z_]+/g)].map(String),
@@ -579,7 +581,7 @@ test("the table of errors lists all error codes", () => {
 });
 
 test("the tests in the list of demands exist", () => {
-  const list = textOf("docs/applications.md");
+  const list = textOf("docs/contributing/applications.md");
   const rows = [...list.matchAll(/^\| .* \| ([\w/-]+): (.*) \|$/gm)];
   expect(rows.length).toBe(37);
   const missing = rows.filter(
@@ -589,7 +591,7 @@ test("the tests in the list of demands exist", () => {
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {
-  const map = textOf("docs/architecture.md");
+  const map = textOf("docs/background/architecture.md");
   const rows = map
     .slice(map.indexOf("| Figure 2 |"), map.indexOf("Beyond Figure 2:"))
     .split("\n")

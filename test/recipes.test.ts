@@ -1,4 +1,4 @@
-/** Runs the programs of docs/recipes.md. */
+/** Runs the programs of docs/guides/recipes.md. */
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";

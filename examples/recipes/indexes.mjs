@@ -1,5 +1,5 @@
 // A unique and a secondary index, which one command keeps up to date.
-// docs/recipes.md explains it.
+// docs/guides/recipes.md explains it.
 
 import { defineMachine, table } from "quorate";
 import { testCluster } from "quorate/testing";

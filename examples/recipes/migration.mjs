@@ -1,5 +1,5 @@
 // A migration as a chain of jobs, which starts when version 2 of a machine is in force.
-// docs/recipes.md explains it.
+// docs/guides/recipes.md explains it.
 
 import { defineMachine, defineQueue, table } from "quorate";
 import { testCluster } from "quorate/testing";

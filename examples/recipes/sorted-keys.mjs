@@ -1,5 +1,5 @@
 // Keys of several parts that sort correctly.
-// docs/recipes.md explains it.
+// docs/guides/recipes.md explains it.
 
 import { testCluster } from "quorate/testing";
 

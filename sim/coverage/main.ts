@@ -100,7 +100,7 @@ function reportOf(files: ReadonlyMap<string, readonly Line[]>, listsLines: boole
     "",
     ...[...folders].filter(([, lines]) => lines.length > 0).map(([...row]) => rowOf(...row)),
     rowOf("all", all),
-    `${others} further lines cannot be simulated; see docs/simulator.md`,
+    `${others} further lines cannot be simulated; see docs/background/simulator.md`,
     "",
   ].join("\n");
 }

@@ -12,7 +12,7 @@ export type Outcome =
   /** The command may have been committed, or may still be. Only a client session makes a retry safe. */
   | "unknown";
 
-/** The error codes. `docs/errors.md` says when each of them occurs, and with which outcome. */
+/** The error codes. `docs/reference/errors.md` says when each of them occurs, and with which outcome. */
 export const ERROR_CODES = [
   "RAFT_INVALID_OPTION",
   "RAFT_INVALID_COMMAND",
@@ -61,7 +61,7 @@ export const ERROR_CODES = [
   "RAFT_INTERNAL",
 ] as const;
 
-/** The stable code of a `RaftError`. `docs/errors.md` says when each one occurs, and with which outcome. */
+/** The stable code of a `RaftError`. `docs/reference/errors.md` says when each one occurs, and with which outcome. */
 export type RaftErrorCode = (typeof ERROR_CODES)[number];
 
 /** The last known leader. Another member may lead by now. */

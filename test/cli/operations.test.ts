@@ -21,8 +21,8 @@ const MINUTE = 60_000;
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-const operations = textOf("docs/operations.md");
-const kubernetes = textOf("docs/kubernetes.md");
+const operations = textOf("docs/guides/operations.md");
+const kubernetes = textOf("docs/guides/kubernetes.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */
 function commandsIn(page: string, text: string): readonly string[] {

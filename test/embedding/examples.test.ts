@@ -31,7 +31,7 @@ test("the examples in TypeScript compile in strict mode, and have no casts", () 
 });
 
 test("the guide to frameworks quotes whole files of its examples, which have the same machine", () => {
-  const [, ...sections] = textOf("docs/frameworks.md").split(/^##? /m);
+  const [, ...sections] = textOf("docs/guides/frameworks.md").split(/^##? /m);
   const folders = ["express", "express", "nestjs", "nextjs", "sveltekit"];
   const quotes = sections.flatMap((text, at) =>
     [...text.matchAll(/```ts\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({

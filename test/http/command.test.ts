@@ -28,7 +28,7 @@ import { certificate } from "../transport/fixtures.ts";
 import { Caller, PATIENCE, seats, statusOn } from "./support.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-const guide = readFileSync(pathOf("../../docs/http.md"), "utf8");
+const guide = readFileSync(pathOf("../../docs/guides/http.md"), "utf8");
 const hasTools = ["curl", "jq", "bash"].every(
   (tool) => spawnSync(tool, ["--version"]).status === 0,
 );

@@ -8,7 +8,7 @@ const textOf = (path: string): string =>
 const programOf = (name: string): string => textOf(`examples/python/${name}.py`);
 
 test("the guide quotes the Python programs in full", () => {
-  const blocks = [...textOf("docs/http.md").matchAll(/^```python\n([^]*?)^```/gm)];
+  const blocks = [...textOf("docs/guides/http.md").matchAll(/^```python\n([^]*?)^```/gm)];
 
   expect(blocks.map(([, text]) => text)).toEqual(["store", "worker", "lock"].map(programOf));
 });

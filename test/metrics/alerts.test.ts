@@ -125,7 +125,7 @@ test("a member reports what the alerts and the dashboard ask for", async () => {
   const queries = [...matchesOf(alerts, /expr: (.*)/g), ...panels].join("\n");
   for (const [, name = "", selector = ""] of queries.matchAll(/(quorate_\w+)(\{.*?\})?/g)) {
     const lines = metrics.split("\n").filter((line) => line.split(/[{ ]/)[0] === name);
-    if (RARE.test(name)) expect(textOf("docs/metrics.md")).toContain(`\`${name}\``);
+    if (RARE.test(name)) expect(textOf("docs/reference/metrics.md")).toContain(`\`${name}\``);
     else expect(lines, name).not.toEqual([]);
     for (const label of matchesOf(selector, /\b((?!job)\w+="[^"]*")/g))
       expect(lines.join()).toContain(label);

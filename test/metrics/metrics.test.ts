@@ -22,7 +22,7 @@ import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { Cluster } from "../support/cluster.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-const readme = readFileSync(`${root}/docs/metrics.md`, "utf8");
+const readme = readFileSync(`${root}/docs/reference/metrics.md`, "utf8");
 
 /** Returns the value of a metric, added up over all labels that contain `label`. */
 function valueOf(text: string, name: string, label = ""): number {

@@ -1,5 +1,5 @@
 /**
- * Installs the packed package into the examples of `docs/frameworks.md`, and does what a developer does. Needs the npm registry, so only
+ * Installs the packed package into the examples of `docs/guides/frameworks.md`, and does what a developer does. Needs the npm registry, so only
  * `npm run check:frameworks` runs it. `npm run check:frameworks -- -t SvelteKit` runs one part.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Installs the packed package, and uses it in each set-up of the table in `docs/setups.md`. Needs the npm registry, and `micromamba` for
+ * Installs the packed package, and uses it in each set-up of the table in `docs/reference/setups.md`. Needs the npm registry, and `micromamba` for
  * other versions of Node, so only `npm run check:setups` runs it.
  */
 

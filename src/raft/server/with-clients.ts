@@ -108,7 +108,7 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 }
 
 /**
- * Settings that only the store needs (see docs/architecture.md). With hooks, all results and answers must be plain data of at most 8 MiB that
+ * Settings that only the store needs (see docs/background/architecture.md). With hooks, all results and answers must be plain data of at most 8 MiB that
  * never changes. Then only the member that sends an object encodes it, instead of every member at once.
  */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {

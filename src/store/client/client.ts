@@ -532,7 +532,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Runs `handler` at each occurrence of a cron expression or of `{ everyMs }`, in one of the processes that make this call. See docs/cron.md.
+   * Runs `handler` at each occurrence of a cron expression or of `{ everyMs }`, in one of the processes that make this call. See docs/guides/cron.md.
    *
    * ```ts
    * void db.cron("report", "0 7 * * *", ({ scheduledAt }) => sendReport(scheduledAt), { timeZone: "Europe/Berlin" });

@@ -73,7 +73,7 @@ const READY_WITHIN_MS = 2000;
 const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name}`, route]));
 
 /**
- * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/http.md. It reads the body itself, so no other handler may do
+ * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/guides/http.md. It reads the body itself, so no other handler may do
  * so before. Callers have the rights of an application, even if `client` is an operator. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts

@@ -1,6 +1,6 @@
 /**
  * The memory and the messages that an embedded member shares with the client in its process. With them, the client can tell without any
- * message that a value which it has read before is still current (see docs/architecture.md).
+ * message that a value which it has read before is still current (see docs/background/architecture.md).
  *
  * The member posts the end of its read lease on the board. It also marks each key that a new entry of its log may change, before it
  * acknowledges that entry. While the lease lasts, no other entry is committed. So a value is current if its key has no later mark.

@@ -203,7 +203,7 @@ export function table(schema?: StandardSchema): TableDefinition {
  * **A query** only reads, on any member. It can be `async` for up to 5 seconds.
  *
  * **`version`** is a whole number from 1 to 10^14. Raise it when old code must not run after new code. A higher version comes into force when a
- * majority of the voters has it, and only the version in force runs. No version counts as 0. See docs/machines.md.
+ * majority of the voters has it, and only the version in force runs. No version counts as 0. See docs/guides/machines.md.
  *
  * Arguments, results and values are plain data of at most 1 MiB each. The arguments of a query have at most 16 KiB together. The tables are
  * keys of the store with the prefix `MACHINE/TABLE/`.

@@ -1,6 +1,6 @@
 /**
  * The coordinator of two-phase commit. It writes a record, prepares the sources, decides in the store, and commits the sources. If it dies
- * in between, the recovery of any process finishes its work. See docs/two-phase.md.
+ * in between, the recovery of any process finishes its work. See docs/guides/two-phase.md.
  */
 
 import { callRules } from "../../raft/client/calls.ts";
@@ -74,7 +74,7 @@ interface Shared {
 }
 
 /**
- * Returns a coordinator for transactions that change several databases together or not at all. See docs/two-phase.md.
+ * Returns a coordinator for transactions that change several databases together or not at all. See docs/guides/two-phase.md.
  *
  * ```ts
  * const orders = twoPhase(db, "orders", { accounts: postgresSource(pool1), stock: postgresSource(pool2) });

@@ -1,4 +1,4 @@
-/** Turns the backup of a store into JSON Lines, which any program can read. `docs/export.md` describes them. */
+/** Turns the backup of a store into JSON Lines, which any program can read. `docs/guides/export.md` describes them. */
 
 import { mkdtempSync, openSync, closeSync, readSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

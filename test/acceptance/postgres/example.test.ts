@@ -37,7 +37,7 @@ test("the example moves money in both databases or in neither, and finishes the 
   const member = startMember("node", "--id", "n1", "--peers", `n1=${address}`, "--data", data);
   const [east, west] = await Promise.all([startPostgres(), startPostgres(), untilLed([member])]);
   const [, table = ""] =
-    /^table="(.*)"$/m.exec(readFileSync(pathOf("docs/two-phase.md"), "utf8")) ?? [];
+    /^table="(.*)"$/m.exec(readFileSync(pathOf("docs/guides/two-phase.md"), "utf8")) ?? [];
   for (const server of [east, west]) await server.column(table);
   await east.column("insert into accounts values ('ann', 1000)");
   const env = { QUORATE_ENDPOINTS: address, EAST: east.url(), WEST: west.url() };

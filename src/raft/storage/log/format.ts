@@ -30,7 +30,7 @@ import type {
 
 /** The header has a page of its own, so that no later write touches it. */
 export const HEADER_BYTES = 4096;
-/** Version of the files of the log. A build that raises it must still read this one; see docs/versions.md. */
+/** Version of the files of the log. A build that raises it must still read this one; see docs/reference/versions.md. */
 const VERSION = 13;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;

@@ -1,4 +1,4 @@
-/** A storage that keeps the log, the vote and snapshots in files of its own. `docs/data-folder.md` shows these files. */
+/** A storage that keeps the log, the vote and snapshots in files of its own. `docs/reference/data-folder.md` shows these files. */
 
 import type { FoundingRecord } from "../../core/founding.ts";
 import type { Entry, StoredState, Write } from "../../core/types.ts";

@@ -32,7 +32,7 @@ export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
 interface ScheduleTimes extends CallOptions {
   /**
    * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30 from
-   * Monday to Friday. With six fields, the first is the second. See docs/cron.md for `@daily`, `L`, `#` and `?`. If neither field for days begins
+   * Monday to Friday. With six fields, the first is the second. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`. If neither field for days begins
    * with `*` or `?`, one of them is enough.
    */
   readonly cron?: string | undefined;
