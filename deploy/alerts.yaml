@@ -10,7 +10,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has no leader, and accepts no writes."
-          guide: docs/guides/operations.md#after-the-loss-of-a-majority
+          guide: docs/guides/troubleshooting.md#after-the-loss-of-a-majority
       - alert: QuorateNoMetrics
         expr: absent(quorate_voters)
         for: 5m
@@ -24,70 +24,70 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A voter is down, so the cluster survives one failure less."
-          guide: docs/guides/operations.md#when-a-member-does-not-take-part
+          guide: docs/guides/troubleshooting.md#when-a-member-does-not-take-part
       - alert: QuorateMemberBehind
         expr: (quorate_applied_index > 0) < on (job, namespace) group_left max by (job, namespace) (quorate_commit_index offset 2m)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} is more than two minutes behind."
-          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateFrequentElections
         expr: max by (job, namespace) (delta(quorate_term[15m])) > 7
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "There were more than seven elections in 15 minutes."
-          guide: docs/guides/operations.md#when-the-leader-fails
+          guide: docs/reference/cluster.md#when-the-leader-fails
       - alert: QuorateSlowDisk
         expr: histogram_quantile(0.99, rate(quorate_sync_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.member }} often needs more than 250 ms for a write."
-          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateDiskFillsUp
         expr: (quorate_disk_room_bytes > 0) < quorate_disk_used_bytes / 4
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The data of {{ $labels.member }} can grow by less than a quarter."
-          guide: docs/guides/operations.md#when-a-disk-fills-up
+          guide: docs/guides/troubleshooting.md#when-a-disk-fills-up
       - alert: QuorateDiskFull
         expr: quorate_disk_room_bytes == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The cluster refuses new data, because the disk of {{ $labels.member }} is full."
-          guide: docs/guides/operations.md#when-a-disk-fills-up
+          guide: docs/guides/troubleshooting.md#when-a-disk-fills-up
       - alert: QuorateHeapFillsUp
         expr: quorate_memory_bytes{type="heap"} > ignoring (type) 0.8 * quorate_memory_bytes{type="heap-limit"}
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "A member uses more than 80 % of its heap."
-          guide: docs/guides/operations.md#memory
+          guide: docs/reference/cluster.md#memory
       - alert: QuorateClockWrong
         expr: quorate_clock_error_seconds != 0 or quorate_clocks_agree == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.member }} does not agree with a majority."
-          guide: docs/guides/operations.md#when-a-clock-is-wrong
+          guide: docs/guides/troubleshooting.md#when-a-clock-is-wrong
       - alert: QuorateStatesDiffer
         expr: min by (job, namespace) (quorate_states_equal) == 0
         for: 0m
         labels: { severity: critical }
         annotations:
           summary: "The members do not all have the same data."
-          guide: docs/guides/operations.md#when-the-states-differ
+          guide: docs/guides/troubleshooting.md#when-the-states-differ
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The members have not compared their data for two days."
-          guide: docs/guides/operations.md#when-the-states-differ
+          guide: docs/guides/troubleshooting.md#when-the-states-differ
       - alert: QuorateNoBackup
         expr: time() - max by (job, namespace) (quorate_backup_timestamp_seconds) > 26 * 3600
         for: 1h
@@ -122,7 +122,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Writes take more than half a second on average."
-          guide: docs/guides/operations.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateMixedVersions
         expr: count by (job, namespace) (count by (job, namespace, version) (quorate_build_info)) > 1
         for: 6h

@@ -11,7 +11,7 @@ import { mustBeFolder, mustBeWritable } from "./util/writable.ts";
 
 export const USAGE: string = `usage: ${invocation("sim", "[options]")}
 
-Runs clusters in simulated time with random faults, and checks each step. See docs/background/simulator.md.
+Runs clusters in simulated time with random faults, and checks each step. See docs/guides/simulator.md.
 
   --runs N        number of seeds (300)
   --seed N        first seed; without --runs, only this one is run (1)

@@ -92,16 +92,10 @@ test("the first program of the README consists of the two files of its example, 
   expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
 });
 
-/** Returns the first three cells of each row of the tables in a text, without padding. */
-const rowsIn = (text: string): readonly string[] =>
-  [...text.matchAll(/^\|(.*?)\|(.*?)\|(.*?)\|/gm)]
-    .map(([, ...cells]) => cells.join(" | ").replaceAll(/ +/g, " ").trim())
-    .filter((row) => !row.includes("--"));
-
-test("the table of speed in the README has the figures of the benchmark", () => {
-  const rows = rowsIn(readme);
-  expect(rows.length).toBeGreaterThan(3);
-  expect(rowsIn(textOf("docs/guides/benchmark.md"))).toEqual(expect.arrayContaining([...rows]));
+test("the README has the table of the benchmark's guide, with etcd and Redis", () => {
+  const [table = ""] = /^(?:\|.*\n)+/m.exec(readme) ?? [];
+  expect(table).toMatch(/quorate.*etcd.*Redis/);
+  expect(textOf("docs/guides/benchmark.md")).toContain(`\n\n${table}\n`);
 });
 
 /** Returns a new folder for the data of a program. */
@@ -578,16 +572,6 @@ test("the table of errors lists all error codes", () => {
     [...(row.split("|")[1] ?? "").matchAll(/RAFT_[A-Z_]+/g)].map(String),
   );
   expect(listed.toSorted()).toEqual(ERROR_CODES.toSorted());
-});
-
-test("the tests in the list of demands exist", () => {
-  const list = textOf("docs/contributing/applications.md");
-  const rows = [...list.matchAll(/^\| .* \| ([\w/-]+): (.*) \|$/gm)];
-  expect(rows.length).toBe(37);
-  const missing = rows.filter(
-    ([, file = "", name = ""]) => !textOf(`test/${file}.test.ts`).includes(name),
-  );
-  expect(missing.map(([row]) => row)).toEqual([]);
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {

@@ -1,4 +1,4 @@
-/** Checks a single server after each move. The properties have the names of the list in `docs/background/simulator.md`. */
+/** Checks a single server after each move. The properties have the names of the list in `docs/reference/simulator.md`. */
 
 import { sameEntry } from "../safety/ghost.ts";
 import type { Move, Server } from "./server.ts";

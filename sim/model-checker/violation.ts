@@ -1,4 +1,4 @@
-/** The violation of a property from the list in `docs/background/simulator.md`. */
+/** The violation of a property from the list in `docs/reference/simulator.md`. */
 
 export class Violation extends Error {
   override readonly name = "Violation";

@@ -1,5 +1,5 @@
 /**
- * Checks the properties that concern several servers, with the names of the list in `docs/background/simulator.md`. Most can be
+ * Checks the properties that concern several servers, with the names of the list in `docs/reference/simulator.md`. Most can be
  * checked in a single world, from the logs and disks of all servers. Only the leader of each term and the committed
  * entries have to be remembered (`Past`).
  */

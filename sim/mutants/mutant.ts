@@ -23,7 +23,7 @@ export interface Mutant {
   readonly id: string;
   /** A sentence that describes the bug. */
   readonly what: string;
-  /** Names of the properties that should be violated first, as listed in `docs/background/simulator.md`. */
+  /** Names of the properties that should be violated first, as listed in `docs/reference/simulator.md`. */
   readonly breaks: readonly string[];
   readonly changes: readonly Change[];
   /** The profile of the simulator that can find the bug. Without it, the default profile can. */

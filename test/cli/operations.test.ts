@@ -330,7 +330,7 @@ describe("the documented commands for Kubernetes", () => {
     mkdirSync(join(folder, "credentials"));
     const shared = commandsIn(kubernetes, "tls.key");
     const script = [
-      ...commandsIn(operations, "for pair in"),
+      ...commandsIn(textOf("docs/guides/security.md"), "for pair in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
