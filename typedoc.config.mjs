@@ -57,6 +57,8 @@ export default {
     "Modules",
   ],
   navigation: { includeFolders: false },
+  // Links to this page would name anchors that it lacks.
+  includeHierarchySummary: false,
   // `npm run check:types` does this with the compiler of the project.
   skipErrorChecking: true,
   treatWarningsAsErrors: true,
