@@ -18,7 +18,7 @@ const SEPARATE: Readonly<Record<string, readonly string[]>> = {
   "test:memory": ["test/acceptance/memory.test.ts"],
   "test:playground": ["test/sim/playground/browser.test.ts"],
   "test:postgres": ["test/acceptance/postgres/**"],
-  "test:upgrade": ["test/acceptance/upgrade.test.ts"],
+  "test:upgrade": ["test/acceptance/upgrade/**"],
   "check:setups": ["test/setups/installed.test.ts"],
   "check:frameworks": ["test/setups/frameworks.test.ts"],
 };

@@ -1,107 +1,38 @@
-/**
- * Upgrades a cluster from an earlier commit to this checkout, one member at a time, while clients of both builds use it.
- *
- *     npm run test:upgrade                        from the last release, 0.2.0
- *     COMMIT=HEAD~5 npm run test:upgrade          from another commit
- *     BUILD=../old npm run test:upgrade           from a checkout of that commit which is built already
- *
- * The test builds the earlier commit, which takes half a minute and needs the history of the repository and the npm registry. So it is
- * not a part of `npm test`.
- */
+/** Upgrades a cluster under clients of both builds, which must not notice it, and mixes members of both builds under hostile commands. */
 
-import { execFile } from "node:child_process";
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { fileURLToPath, pathToFileURL } from "node:url";
-import { promisify } from "node:util";
+import { pathToFileURL } from "node:url";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { clientsOf, commandOf } from "../../bench/quorate/build.ts";
-import { LocalCluster } from "../../src/tools/cli/local-cluster/cluster.ts";
-import { isRaftError } from "../../src/raft/errors.ts";
-import { serveHttp } from "../../src/store/http/index.ts";
-import { KvClient } from "../../src/store/client/client.ts";
-import type * as Commands from "../../src/store/protocol/commands.ts";
-import { copyOf } from "../../src/store/protocol/values.ts";
-import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
-import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
-import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../cli/support.ts";
-import { Caller } from "../http/support.ts";
-import { LENIENT_VALUES, PLAIN_VALUES, putOf } from "../kv/support/odd-commands.ts";
-import { wrongKeys, harmfulCommands, largeValues } from "../process/attacks.ts";
-import { Clients, forEach, SmallMember, times } from "../process/small-heap.ts";
+import { clientsOf, commandOf } from "../../../bench/quorate/build.ts";
+import { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
+import { serveHttp } from "../../../src/store/http/index.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import type * as Commands from "../../../src/store/protocol/commands.ts";
+import { copyOf } from "../../../src/store/protocol/values.ts";
+import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
+import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
+import { freePorts, PROGRAM, temporaryFolder, TIMING } from "../../cli/support.ts";
+import { Caller } from "../../http/support.ts";
+import { LENIENT_VALUES, PLAIN_VALUES, putOf } from "../../kv/support/odd-commands.ts";
+import { wrongKeys, harmfulCommands, largeValues } from "../../process/attacks.ts";
+import { Clients, forEach, SmallMember, times } from "../../process/small-heap.ts";
+import { commit, earlierBuild, FIRST_RELEASE, TIMEOUT_MS } from "./earlier-build.ts";
+import { Repeated } from "./repeated.ts";
 
-/** Version 0.2.0. */
-const FIRST_RELEASE = "c31c0c16";
-
-const commit = process.env["COMMIT"] ?? FIRST_RELEASE;
-
-/** Calls of each client between two steps of the upgrade. */
-const CALLS = 200;
 /** Time in milliseconds until a client tries again to transfer the leadership. */
 const RETRY_MS = 50;
-const TIMEOUT_MS = 20 * 60_000;
-
-const ROOT = fileURLToPath(new URL("../..", import.meta.url));
-const run = promisify(execFile);
-
-/** Builds a commit in a new folder, and returns this folder. */
-async function build(folder: string): Promise<string> {
-  const [archive, checkout] = [join(folder, "source.tar"), join(folder, "source")];
-  await mkdir(checkout);
-  await run("git", ["archive", "--output", archive, commit], { cwd: ROOT });
-  await run("tar", ["-xf", archive, "-C", checkout]);
-  await run("npm", ["ci", "--no-audit", "--no-fund"], { cwd: checkout });
-  await run("npm", ["run", "build"], { cwd: checkout });
-  return checkout;
-}
 
 let checkout = "";
 let oldProgram = "";
 
 beforeAll(async () => {
-  const folder = await mkdtemp(join(tmpdir(), "quorate-test-"));
-  checkout = resolve(process.env["BUILD"] ?? (await build(folder)));
+  const [folder, remove] = await earlierBuild();
+  checkout = folder;
   oldProgram = commandOf({ name: "other build", folder: checkout });
-  return () => rm(folder, { recursive: true });
+  return remove;
 }, TIMEOUT_MS);
-
-/** Repeats a call until the end of the test. */
-class Repeated {
-  /** Number of calls that have succeeded. */
-  calls = 0;
-  readonly #ending = new AbortController();
-  readonly #ended: Promise<void>;
-
-  constructor(call: () => Promise<unknown>) {
-    this.#ended = this.#repeat(call);
-    // `step` and `end` report it.
-    this.#ended.catch(() => undefined);
-  }
-
-  /** Resolves after some more calls. Rejects with the first error. */
-  async step(): Promise<void> {
-    const enough = this.calls + CALLS;
-    const wait = async (): Promise<void> => {
-      while (this.calls < enough) await delay(10);
-    };
-    await Promise.race([wait(), this.#ended]);
-  }
-
-  async end(): Promise<void> {
-    this.#ending.abort();
-    await this.#ended;
-  }
-
-  async #repeat(call: () => Promise<unknown>): Promise<void> {
-    const { signal } = this.#ending;
-    while (!signal.aborted) {
-      await call();
-      this.calls += 1;
-    }
-  }
-}
 
 /** Increments a key, and checks that each increment takes effect once. */
 function counting(client: KvClient, key: string): Repeated {
