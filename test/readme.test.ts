@@ -59,8 +59,7 @@ const programsIn = (text: string): readonly string[] =>
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
-  const [, queues = ""] = jobs.split("## Queues");
-  const program = programsIn(textOf("docs/guides/store.md") + queues).find((each) =>
+  const program = programsIn(textOf("docs/guides/store.md") + jobs).find((each) =>
     each.includes(text),
   );
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
@@ -149,7 +148,7 @@ async function outputInFolder(program: string): Promise<string> {
 
 describe("the programs in the guides of the store and its jobs", () => {
   const [store = "", changes, transaction, locks, services, table] = [
-    "kvStore()",
+    "embed()",
     "db.cache(",
     "sold out",
     "db.lock(",
@@ -158,10 +157,21 @@ describe("the programs in the guides of the store and its jobs", () => {
   ].map(storeProgram);
   const end = "await db.close();";
 
+  test("the first program of the guide to jobs runs its job", async () => {
+    const program = `${storeProgram("sending the mail")} await mail.result("order-7"); ${end}`;
+    expect(await outputInFolder(program)).toBe("sending the mail for order 7\n");
+  });
+
+  test("the documented store on a node of one's own serves its client", async () => {
+    const [program = ""] = programsIn(textOf("docs/reference/store.md"));
+    const use = `console.log((await db.put("a", 1)).status); ${end} await node.stop();`;
+    expect(await outputInFolder(program + use)).toBe("ok\n");
+  });
+
   test("the first program runs, and all other documented calls of the store work in one program", async () => {
     const [errors, mail, topic, trips, schedule] = [
       '"quorate:job"',
-      "db.queue(",
+      "/mailed",
       "db.topic(",
       "saga(",
       "db.schedule(",
@@ -177,6 +187,8 @@ describe("the programs in the guides of the store and its jobs", () => {
     const setUp = `
       let stopping = new AbortController();
       let shutdown = stopping.signal;
+      const mail = db.queue("mail");
+      await mail.enqueue({ order: 7 });
       const send = async (order, { idempotencyKey }) => {
         console.log(order, idempotencyKey);
         stopping.abort();
@@ -266,7 +278,7 @@ test("the order service continues the jobs of a process that is killed", async (
   const script = join(root, "dist", "readme-orders.mjs");
   // The same program with a shorter lease.
   const options = "{ endpoints: [$&], leaseTtlMs: 2_000 }";
-  writeFileSync(script, exampleOf("orders").replace(/(?<=KvClient\.connect\()[^)]*/, options));
+  writeFileSync(script, exampleOf("orders").replace(/(?<=connect\()[^)]*/, options));
   onTestFinished(() => rmSync(script));
 
   const start = (...args: readonly string[]): Worker => startWorker(address, [script, ...args]);
@@ -420,7 +432,7 @@ describe("the documented simulation of a state machine", () => {
     const broken = wrong
       .replace("    this.total = Number(text);\n", "")
       .replace("simulate({", "simulate({ shrinkRuns: 0,");
-    const [, message = ""] = /it would reject with\s+```\n([\s\S]*?)```/.exec(machines) ?? [];
+    const [, message = ""] = /would reject with\s+```\n([\s\S]*?)```/.exec(machines) ?? [];
     expect(withoutNumbers(await simulationOf(broken, 4))).toContain(
       withoutNumbers(message.trimEnd()),
     );

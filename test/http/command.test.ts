@@ -81,8 +81,9 @@ test("all curl lines of the guide print what the guide shows", async ({ skip }) 
   expect(masked(stdout)).toBe(masked(shown.join("")));
 });
 
-test("the guide lists each call, and says whether it is safe to repeat like the table of routes (http rule 5)", () => {
-  const rows = [...guide.matchAll(/^\| `([a-z/-]+)` \|.* \| (yes|no) \|$/gm)];
+test("the reference lists each call, and says whether it is safe to repeat like the table of routes (http rule 5)", () => {
+  const reference = readFileSync(pathOf("../../docs/reference/http.md"), "utf8");
+  const rows = [...reference.matchAll(/^\| `([a-z/-]+)` \|.* \| (yes|no) \|$/gm)];
 
   expect(rows.map(([, name, isSafe]) => [name, isSafe])).toEqual(
     Object.entries(ROUTES).map(([name, { repeat }]) => [name, repeat === "unsafe" ? "no" : "yes"]),

@@ -30,7 +30,7 @@ export function http(command: Command): void {
   connecting(command)
     .description(
       `Serves keys, watches, leases, locks, queues and machines to programs in any language. Each call is POST /v1/NAME with a
-JSON object; docs/guides/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
+JSON object; docs/reference/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 
 Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
