@@ -135,6 +135,11 @@ describe("the packed files", () => {
     expect(names.filter((name) => !(name in manifest.dependencies))).toEqual([]);
   });
 
+  test("the package has the index of the documents, but not the reports for contributors or the code of the site", () => {
+    const paths = ["docs/README.md", "docs/contributing", "docs/.vitepress"];
+    expect(paths.filter(isPacked)).toEqual(["docs/README.md"]);
+  });
+
   test("the packed documents link only to packed files", () => {
     expect(broken(/\.md$/, /\]\((?!https:)([^)#]+)/g)).toEqual([]);
   });
