@@ -256,6 +256,18 @@ describe("refused handshakes", () => {
   });
 });
 
+test("the warning about a peer that is not running says only once that there is no connection", async () => {
+  const [n1, n2] = [await TestNode.start("n1"), await TestNode.start("n2")];
+  const { address } = n2;
+  await n2.transport.close();
+
+  n1.join({ name: "n2", address });
+
+  expect(await n1.logger.warnings.until()).toBe(
+    `no connection to n2 at ${address}: connect ECONNREFUSED ${address}`,
+  );
+});
+
 /** Resolves when the only pending timer is the one for the next attempt to connect. */
 async function retryScheduled(clock: ManualTimers): Promise<void> {
   while (clock.timers !== 1 || (clock.next ?? Infinity) > MAX_DELAY_MS) {

@@ -115,7 +115,9 @@ export class TcpPeer {
         return this.#conclude(socket, address, result);
       });
     } catch (error) {
-      if (!this.#closed) this.#report(address, messageOf(error));
+      // The report already says that there is no connection to this address.
+      const problem = messageOf(error).replace(`cannot connect to ${address}: `, "");
+      if (!this.#closed) this.#report(address, problem);
       return false;
     }
   }
