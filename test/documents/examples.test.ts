@@ -13,9 +13,13 @@ import { expect, onTestFinished, test } from "vitest";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-/** The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run check:frameworks` runs. */
+/**
+ * The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run check:frameworks` runs. The tutorials have
+ * no types, and `tutorials.test.ts` runs them.
+ */
 const guides = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" }).filter(
-  (name) => name.endsWith(".md") && name !== "guides/frameworks.md",
+  (name) =>
+    name.endsWith(".md") && name !== "guides/frameworks.md" && !name.startsWith("tutorials/"),
 );
 const documents = ["README.md", ...guides.map((name) => `docs/${name}`)];
 

@@ -90,6 +90,12 @@ export class Running {
     return (await this.shows(/process (\d+) listens/g, count)).map(Number);
   }
 
+  /** Waits until the process and its children have ended. Resolves with the exit code, or with the signal that has killed the process. */
+  async ended(): Promise<unknown> {
+    const [code, signal] = await this.#closed;
+    return code ?? signal;
+  }
+
   /** Does the same as Ctrl-C in a terminal. Resolves when the process and its children have ended. */
   async interrupt(): Promise<void> {
     if (this.#child.pid !== undefined) process.kill(-this.#child.pid, "SIGINT");
