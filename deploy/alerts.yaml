@@ -19,7 +19,7 @@ groups:
           summary: "No member reports metrics."
           guide: docs/guides/operations.md#monitoring
       - alert: QuorateMemberDown
-        expr: count by (job, namespace) (quorate_voters > 0) < max by (job, namespace) (quorate_voters)
+        expr: sum by (job, namespace) (quorate_voter) < max by (job, namespace) (quorate_voters)
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -37,8 +37,10 @@ const CASES: Readonly<
   NoMetrics: { voters: ["_", "3"] },
   MemberDown: {
     'voters{member="a"}': ["2"],
-    'voters{member="b"}': ["_", "2"],
-    'voters{member="new"}': ["0"],
+    'voter{member="a"}': ["1"],
+    'voter{member="b"}': ["_", "1"],
+    'voters{member="learner"}': ["2"],
+    'voter{member="learner"}': ["0"],
   },
   MemberBehind: { commit_index: ["9+9"], applied_index: ["9", "5+9"] },
   FrequentElections: { term: ["1+1", "7"] },
@@ -115,7 +117,7 @@ test("a member reports what the alerts and the dashboard ask for", async () => {
         ?.split(" ")
         .at(-1),
     );
-  expect(valueOf("voters")).toBe(1);
+  expect([valueOf("voters"), valueOf("voter{")]).toEqual([1, 1]);
   expect(valueOf("clients")).toBeGreaterThan(0);
   expect(valueOf("refused_connections_total")).toBe(1);
   expect(valueOf('requests_total{member="n1",type="write"}')).toBeGreaterThan(1);

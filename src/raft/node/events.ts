@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from "node:events";
 import { nameOf } from "../core/founding.ts";
+import { isVoter } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
 import type { LogIndex, NodeId, Role, Term } from "../core/types.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
@@ -101,6 +102,7 @@ export class Events {
   #publishTurn(startedAt: number): void {
     const { raft, proposals } = this.#driver;
     const { role, currentTerm: term, commitIndex, lastApplied } = raft.state;
+    const configuration = configurationOf(raft.state);
     turnChannel.publish({
       member: this.#name,
       durationMs: this.#clock.now() - startedAt,
@@ -109,7 +111,8 @@ export class Events {
       term,
       commitIndex,
       lastApplied,
-      voters: configurationOf(raft.state).voters.length,
+      voters: configuration.voters.length,
+      isVoter: isVoter(configuration, raft.state.id),
     });
   }
 

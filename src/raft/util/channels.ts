@@ -25,6 +25,8 @@ export interface MonitoringEvents {
     readonly lastApplied: LogIndex;
     /** Number of voters in its configuration. */
     readonly voters: number;
+    /** Whether the member is one of them. */
+    readonly isVoter: boolean;
   };
   /** A member has answered clients, or one has come or gone. All numbers but `clients` are totals since its start. */
   readonly "quorate:requests": Traffic & {

@@ -64,6 +64,7 @@ export class Metrics {
     "quorate_voters",
     "Voters in the configuration of the member.",
   );
+  readonly #voter = new Metric("gauge", "quorate_voter", "1 if the member is a voter.");
   readonly #clients = new Metric("gauge", "quorate_clients", "Open connections of clients.");
   readonly #requests = new Metric(
     "counter",
@@ -187,6 +188,7 @@ export class Metrics {
       const { member, durationMs, proposals, role, term, commitIndex, lastApplied } = event;
       const labels = this.#labelsOf(member);
       this.#voters.set(labels, event.voters);
+      this.#voter.set(labels, Number(event.isVoter));
       // A rate shows no rise from a counter that did not exist before.
       this.#refusals.add(labels, 0);
       this.#turns.observe(labels, durationMs / 1000);
@@ -245,6 +247,7 @@ export class Metrics {
     return [
       ...processMetrics(),
       this.#voters,
+      this.#voter,
       this.#clients,
       this.#requests,
       this.#requestTime,

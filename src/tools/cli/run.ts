@@ -4,7 +4,7 @@ import { Command } from "commander";
 import type { CommanderError, CommandUnknownOpts } from "commander";
 import { version } from "../../raft/util/version.ts";
 import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
-import { printError } from "./terminal.ts";
+import { counted, printError } from "./terminal.ts";
 
 /** Adds the description, the operands, the options and the action to a command. */
 type Declare = (command: Command) => void;
@@ -214,7 +214,7 @@ function problemOf(command: CommandUnknownOpts, name: string, error: CommanderEr
     const text = `${operand.name()}${operand.variadic ? " ..." : ""}`;
     return operand.required ? text : `[${text}]`;
   });
-  const got = args.length === 1 ? "1 argument" : `${args.length} arguments`;
+  const got = counted(args.length, "argument");
   return `${name} takes ${expected.join(" ") || "no arguments"}, got ${got}`;
 }
 

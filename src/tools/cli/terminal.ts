@@ -130,3 +130,8 @@ export async function withStop<Value>(work: (stop: AbortSignal) => Promise<Value
     for (const event of events) process.off(event, abort);
   }
 }
+
+/** Returns a text such as "1 job" or "2 jobs". */
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}

@@ -7,7 +7,7 @@ import type { ExportCounts, ExportOptions } from "../../admin/index.ts";
 import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../arguments.ts";
 import { saveState, withInput, withTemporaryFile } from "../backups.ts";
 import { call } from "../call.ts";
-import { printError, showProgress, writeAll } from "../terminal.ts";
+import { counted, printError, showProgress, writeAll } from "../terminal.ts";
 
 export function exportData(command: Command): void {
   connecting(command)
@@ -51,13 +51,13 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
           showProgress("");
           const { keys, jobs, schedules, kept, expired, repeated, deadLetters } = counts;
           const remarks = [
-            `Imported ${keys} keys, ${jobs} jobs and ${schedules} schedules.`,
-            kept > 0 && `Kept ${kept} that exist already. --overwrite replaces them.`,
-            expired > 0 && `Skipped ${expired} expired keys.`,
+            `Imported ${counted(keys, "key")}, ${counted(jobs, "job")} and ${counted(schedules, "schedule")}.`,
+            kept > 0 && `Kept ${kept} that the cluster has already. --overwrite replaces them.`,
+            expired > 0 && `Skipped ${counted(expired, "expired key")}.`,
             deadLetters > 0 &&
-              `Left out ${deadLetters} dead letters. --redrive runs them again, unless a later job had their id.`,
+              `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again, unless a later job had their id.`,
             repeated > 0 &&
-              `Skipped ${repeated} lines that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
+              `Skipped ${counted(repeated, "line")} that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
           ];
           return { json: counts, text: remarks.filter(Boolean).join("\n") };
         }),
@@ -88,6 +88,6 @@ async function writeLines(path: string, options: ExportOptions): Promise<void> {
   await writeAll(chunks());
   showProgress("");
   const { keys, jobs, deadLetters, schedules, leasedKeys, locks, sagas } = counts as ExportCounts;
-  printError(`Exported ${keys} keys, ${jobs} jobs, ${deadLetters} dead letters and ${schedules} schedules.
-Left out ${leasedKeys} keys of leases, ${locks} locks and ${sagas} started sagas.`);
+  printError(`Exported ${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}.
+Left out ${counted(leasedKeys, "key")} of leases, ${counted(locks, "lock")} and ${counted(sagas, "started saga")}.`);
 }

@@ -3,7 +3,7 @@
 import type { Command } from "commander";
 import type { KvClient } from "../../../index.ts";
 import type { Answer } from "../call.ts";
-import { tableWithHeadings } from "../terminal.ts";
+import { counted, tableWithHeadings } from "../terminal.ts";
 
 /** With `isEmpty`, the command fails if the queue does not exist. */
 type Output = Answer & { readonly isEmpty?: boolean };
@@ -36,9 +36,8 @@ export function addUpkeep(
 
 async function empty(client: KvClient, queue: string): Promise<Output> {
   const { deleted, kept } = await client.queue(queue).empty();
-  const jobs = deleted === 1 ? "1 job" : `${deleted} jobs`;
   const sagas = kept === 0 ? "" : ` Sagas that remain, because they have started a step: ${kept}.`;
-  const text = `Deleted ${jobs} of the queue ${JSON.stringify(queue)}.${sagas}`;
+  const text = `Deleted ${counted(deleted, "job")} of the queue ${JSON.stringify(queue)}.${sagas}`;
   return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
 }
 

@@ -12,7 +12,7 @@ import { asClient } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { addUpkeep } from "./jobs-upkeep.ts";
-import { durationOf, printError, tableWithHeadings } from "../terminal.ts";
+import { counted, durationOf, printError, tableWithHeadings } from "../terminal.ts";
 
 /** The output of a command. */
 interface Output extends Answer {
@@ -110,7 +110,7 @@ function stateOf(queue: KvListedQueue): string {
   if (isPaused) return "paused";
   if (deadLetters >= queue.maxTotalDeadLetters) return "too many dead letters";
   if (queue.stoppedGroups > 0)
-    return `too many dead letters in ${queue.stoppedGroups === 1 ? "1 group" : `${queue.stoppedGroups} groups`}`;
+    return `too many dead letters in ${counted(queue.stoppedGroups, "group")}`;
   if (running === 0 && freeWorkers === 0) return "no workers";
   if (rateLimit === undefined || waiting === 0) return "active";
   return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
@@ -197,7 +197,7 @@ async function dead(client: KvClient, queue: string): Promise<Output> {
 
 async function redrive(client: KvClient, queue: string, id: string | undefined): Promise<Output> {
   const count = await client.queue(queue).redrive({ id });
-  const text = `The queue ${JSON.stringify(queue)} runs ${lettersOf(count)} again.`;
+  const text = `The queue ${JSON.stringify(queue)} runs ${counted(count, "dead letter")} again.`;
   const json = { redriven: count };
   const isEmpty = count === 0;
   if (id === undefined) return { text: text + (await supersededIn(client, queue)), json, isEmpty };
@@ -212,7 +212,7 @@ async function supersededIn(client: KvClient, queue: string): Promise<string> {
   const letters = await allJobs(client, queue, "dead");
   const { length } = letters.filter(({ isSuperseded }) => isSuperseded);
   if (length === 0) return "";
-  return `\nLeft out: ${lettersOf(length)}, because a newer job had the same id. Use delete-dead to remove such letters.`;
+  return `\nLeft out: ${counted(length, "dead letter")}, because a newer job had the same id. Use delete-dead to remove such letters.`;
 }
 
 async function remove(client: KvClient, queue: string, id: string): Promise<Output> {
@@ -224,8 +224,8 @@ async function remove(client: KvClient, queue: string, id: string): Promise<Outp
 
 async function removeDead(client: KvClient, queue: string, sagas: boolean): Promise<Output> {
   const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ sagas });
-  const text = `Deleted ${lettersOf(deleted)} of the queue ${JSON.stringify(queue)}.`;
-  const reason = `Not deleted: ${lettersOf(kept)} of sagas, because some of their steps were not undone.`;
+  const text = `Deleted ${counted(deleted, "dead letter")} of the queue ${JSON.stringify(queue)}.`;
+  const reason = `Not deleted: ${counted(kept, "dead letter")} of sagas, because some of their steps were not undone.`;
   const advice = "Undo them with redrive, or add --sagas to delete them anyway.";
   const isEmpty = deleted + kept === 0;
   return {
@@ -233,10 +233,6 @@ async function removeDead(client: KvClient, queue: string, sagas: boolean): Prom
     json: { deleted, kept },
     isEmpty,
   };
-}
-
-function lettersOf(count: number): string {
-  return count === 1 ? "1 dead letter" : `${count} dead letters`;
 }
 
 async function pause(client: KvClient, queue: string, isPaused: boolean): Promise<Output> {

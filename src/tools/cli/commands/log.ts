@@ -7,7 +7,7 @@ import type { RaftError } from "../../../raft/errors.ts";
 import { integerOption } from "../arguments.ts";
 import { assertNotHalfReplaced, hasData } from "../../../store/embed/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
-import { print, printError, table, tableWithHeadings } from "../terminal.ts";
+import { counted, print, printError, table, tableWithHeadings } from "../terminal.ts";
 
 /** Maximum length of the description of an entry. */
 const MAX_LENGTH = 160;
@@ -86,7 +86,7 @@ function showVerdict({ id, records, chunks, damage, failure }: LogVerdict, isJso
     const startFailure = failure === undefined ? null : describeFailure(failure);
     print(JSON.stringify({ id, isIntact, records, damage, startFailure }));
   } else if (isIntact) {
-    const parts = chunks === 1 ? "1 chunk" : `${chunks} chunks`;
+    const parts = counted(chunks, "chunk");
     print(`All checksums are correct: ${records} records, ${parts} of the snapshot.`);
   } else print([...damage.map(placeOf), ...adviceFor(id, failure)].join("\n"));
   if (!isIntact) throw new Exit(1);
