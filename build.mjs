@@ -13,8 +13,10 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join, relative } from "node:path";
+import { buildSync } from "esbuild";
 
-const PROJECTS = ["tsconfig.json", "src/tools/dashboard/page"];
+const DASHBOARD = "src/tools/dashboard/page";
+const PROJECTS = ["tsconfig.json", DASHBOARD];
 const FOLDERS = ["src", "sim", "bench"];
 /** The playground contains some of these known bugs. */
 const MUTANTS = "test/mutants";
@@ -63,6 +65,21 @@ function removeUnused(folders) {
   }
 }
 
+/** Joins the scripts of the dashboard and Preact to one file for browsers. */
+function bundleDashboard() {
+  buildSync({
+    entryPoints: [join(DASHBOARD, "main.tsx")],
+    outfile: join("dist", DASHBOARD, "main.js"),
+    bundle: true,
+    minify: true,
+    format: "esm",
+    target: "es2023",
+    banner: {
+      js: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
+    },
+  });
+}
+
 /** Runs a script, and ends the build if the script fails. */
 function run(...args) {
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
@@ -75,7 +92,7 @@ const assets = filesIn(FOLDERS, ASSETS);
 const sources = hashOf([
   ...settings,
   ...assets,
-  ...filesIn([...FOLDERS, MUTANTS], /\.(?:ts|json)$/),
+  ...filesIn([...FOLDERS, MUTANTS], /\.(?:tsx?|json)$/),
 ]);
 const built = FOLDERS.map((folder) => join("dist", folder));
 const stamp = () =>
@@ -84,8 +101,10 @@ const stamp = () =>
 if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   rmSync(STAMP, { force: true });
   for (const project of PROJECTS) run("node_modules/typescript/bin/tsc", "--project", project);
+  rmSync(join("dist", DASHBOARD), { recursive: true, force: true });
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
+  bundleDashboard();
   run("bundle.mjs");
   run("dist/sim/playground/build.js");
   chmodSync(PROGRAM, 0o755);

@@ -15,6 +15,7 @@ const SEPARATE: Readonly<Record<string, readonly string[]>> = {
     "test/acceptance/http/**",
     "test/acceptance/postgres/**",
   ],
+  "test:dashboard": ["test/dashboard/browser.test.ts"],
   "test:memory": ["test/acceptance/memory.test.ts"],
   "test:playground": ["test/sim/playground/browser.test.ts"],
   "test:postgres": ["test/acceptance/postgres/**"],

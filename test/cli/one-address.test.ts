@@ -4,8 +4,6 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Collector } from "../../src/tools/dashboard/collector.ts";
-import type { DashboardState } from "../../src/tools/dashboard/state.ts";
-import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { RaftError } from "../../src/raft/errors.ts";
 import { KvClient } from "../../src/store/client/client.ts";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
@@ -122,19 +120,12 @@ test("the dashboard shows every member behind a balancer, and notices when one s
   const { commandLines, members, balancer } = await behindBalancer();
   const endpoints = [balancer.address];
   await using client = KvClient.connect(endpoints);
-  const collector = new Collector({
-    endpoints,
-    client,
-    link: () => new TcpClientLink(),
-    clock: systemClock,
-    allowsChanges: false,
-  });
+  const collector = new Collector(client);
   onTestFinished(() => collector.close());
-  const published = vi.spyOn(collector.feed, "publish");
   const answering = () =>
     expect.poll(
-      () => {
-        const state: DashboardState | undefined = published.mock.lastCall?.[0];
+      async () => {
+        const state = await collector.state();
         return state?.members.filter((each) => each.state !== "silent").map(({ id }) => id);
       },
       { timeout: PATIENCE_MS },

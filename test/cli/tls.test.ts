@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import type { KeyPage } from "../../src/tools/dashboard/state.ts";
+import type { Answers } from "../../src/tools/dashboard/api.ts";
 import {
   clusterArguments,
   endpointsFrom,
@@ -38,10 +38,10 @@ async function pageThatCreates(
 ): Promise<(key: string) => Promise<readonly [status: number, keys: readonly string[]]>> {
   const [link] = await new Program("dashboard", ...args).shows(/http:\S+/);
   return async (key) => {
-    const body = JSON.stringify({ key, value: { type: "text", text: "v" } });
-    const { status } = await fetch(`${link}key`, { method: "POST", body });
-    const { keys } = (await (await fetch(`${link}keys`)).json()) as KeyPage;
-    return [status, keys.map((shown) => shown.key)];
+    const body = JSON.stringify({ key, json: "1" });
+    const { status } = await fetch(`${link}?do=save-key`, { method: "POST", body });
+    const { items } = (await (await fetch(`${link}?ask=rows`)).json()) as Answers["rows"];
+    return [status, items.map((shown) => shown.key)];
   };
 }
 

@@ -52,20 +52,24 @@ test("a click kills the leader, another member leads, and the counter goes on; k
     Number((await page.locator("#counter strong").textContent())?.replaceAll(",", ""));
 
   // Text of the store stays text, and the browser refuses everything else.
-  await page.locator("#keys li", { hasText: HTML }).first().waitFor();
-  expect(await page.locator("#keys img").count()).toBe(0);
+  await page.getByRole("link", { name: "Tables" }).click();
+  await page.getByRole("link", { name: "<img src=x" }).click();
+  await page.locator(".panel pre", { hasText: `</script>${HTML}` }).waitFor();
+  expect(await page.locator("img").count()).toBe(0);
   await expect(page.evaluate(`document.body.innerHTML = "text"`)).rejects.toThrow("TrustedHTML");
   expect(errors.splice(0).join()).toMatch(/TrustedHTML|trusted/i);
 
-  await page.getByRole("button", { name: HTML }).click();
-  await page.getByLabel("Value").fill("changed on the page");
+  await page.getByRole("button", { name: "Edit" }).click();
+  await page.getByLabel("Value").fill('"changed on the page"');
   await page.getByRole("button", { name: "Save" }).click();
-  await page.locator("#keys li", { hasText: "changed on the page" }).waitFor();
+  await page.locator("tr", { hasText: "changed on the page" }).waitFor();
 
   // The list follows the writes of other clients.
   await quorate("kv", "put", "later", "from a terminal", "--endpoints", endpointsFrom(basePort));
-  await page.locator("#keys li", { hasText: "from a terminal" }).waitFor();
+  await page.locator("tr", { hasText: "from a terminal" }).waitFor();
 
+  await page.getByRole("button", { name: "Close" }).click();
+  await page.getByRole("link", { name: "Cluster" }).click();
   const leader = (await page.locator("#members li.leader").getAttribute("data-member")) ?? "";
   await page.getByRole("button", { name: `Kill ${leader}` }).click();
   await page.locator(`#members li.leader:not([data-member="${leader}"])`).waitFor();
@@ -120,6 +124,7 @@ test("the page shows the members of any state machine, and leaves out what only 
   // A leader that refuses the page is not reported as missing.
   await page.locator("#summary", { hasText: /n2 leads.*n2 serves no clients/ }).waitFor();
   expect(await page.locator("#details h2:visible").allInnerTexts()).toEqual(["Events"]);
+  expect(await page.getByRole("link").count()).toBe(0);
 });
 
 test("the page shows a job with its data, progress, error and result, and retries or cancels it", async ({
@@ -150,17 +155,18 @@ test("the page shows a job with its data, progress, error and result, and retrie
   page.setDefaultTimeout(PATIENCE_MS);
   await page.goto(link);
   const shows = (text: string) =>
-    page.locator("#job dd").getByText(text, { exact: true }).waitFor();
+    page.locator(".panel").getByText(text, { exact: true }).first().waitFor();
 
-  await page.locator("#queues summary").click();
-  await page.getByRole("button", { name: "order-7" }).click();
-  for (const text of ["dead", '{"order":7}', '{"sent":0}', HTML]) await shows(text);
-  await page.getByRole("button", { name: "Run now" }).click();
-  await shows('{"receipt":42}');
-  await page.getByRole("button", { name: "Close" }).click();
+  await page.getByRole("link", { name: "Queues" }).click();
+  await page.getByRole("link", { name: "mail" }).click();
+  await page.getByRole("link", { name: "order-7" }).click();
+  for (const text of ["dead", "{ order: 7 }", "{ sent: 0 }", HTML]) await shows(text);
+  await page.getByRole("button", { name: "Retry" }).click();
+  await shows("{ receipt: 42 }");
 
-  await page.getByRole("button", { name: "order-8" }).click();
+  await page.getByRole("link", { name: "order-8" }).click();
   await page.getByRole("button", { name: "Cancel job" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Cancel job" }).click();
   await shows("cancelled");
   await expect(queue.result("order-8")).rejects.toThrow("was cancelled");
 });
@@ -185,7 +191,7 @@ test("the page answers only requests of this machine with the token, the right h
   expect(policy).not.toContain("unsafe");
 
   const wrongToken = `${origin}/${"x".repeat(32)}/`;
-  for (const url of [origin, wrongToken, `${wrongToken}events`, `${wrongToken}main.js`])
+  for (const url of [origin, wrongToken, `${wrongToken}?ask=state`, `${wrongToken}?file=main.js`])
     expect((await ask(url)).statusCode).toBe(403);
   for (const headers of [
     { host: `attacker.example:${port}` },
@@ -194,16 +200,12 @@ test("the page answers only requests of this machine with the token, the right h
     { origin: "null" },
     { origin: `http://127.0.0.1:${Number(port) + 1}` },
   ])
-    expect((await ask(`${link}events`, { headers })).statusCode).toBe(403);
+    expect((await ask(`${link}?ask=state`, { headers })).statusCode).toBe(403);
   // All addresses that begin with 127 belong to this machine, so a server that listens everywhere would answer.
   await expect(ask(link.replace(host, `127.0.0.2:${port}`))).rejects.toThrow("ECONNREFUSED");
 
-  const change = JSON.stringify({ key: "k", value: { type: "text", text: "v" } });
-  expect((await ask(`${link}key`, { method: "POST" }, change)).statusCode).toBe(403);
-  const cancel = JSON.stringify({ queue: "q", id: "a", action: "cancel" });
-  expect((await ask(`${link}job`, { method: "POST" }, cancel)).statusCode).toBe(403);
-  const kill = JSON.stringify({ id: "n1", action: "kill" });
-  expect((await ask(`${link}member`, { method: "POST" }, kill)).statusCode).toBe(404);
+  const change = JSON.stringify({ key: "k", json: "1" });
+  expect((await ask(`${link}?do=save-key`, { method: "POST" }, change)).statusCode).toBe(403);
   program.signal("SIGINT");
   expect(await program.ended).toMatchObject({ code: 0, stderr: "" });
 });

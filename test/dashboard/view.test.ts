@@ -5,7 +5,6 @@ import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
 import { Load, Timeline, TIMELINE_MS } from "../../src/tools/dashboard/timeline.ts";
 import { knownMembers, viewOf } from "../../src/tools/dashboard/members.ts";
 import type { Answer } from "../../src/tools/dashboard/members.ts";
-import { nextDueIn } from "../../src/tools/dashboard/lists.ts";
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,
@@ -123,15 +122,4 @@ test("the load is the sum of what the members have counted, also after the resta
     { at: 3000, writesPerSecond: 15, writeMs: 100 / 30, readsPerSecond: 0, readMs: undefined },
     { at: 5000, writesPerSecond: 5, writeMs: 2 },
   ]);
-});
-
-test("the next job is the delayed one that becomes due first", () => {
-  const waiting = { state: "waiting", dueAt: new Date(0) } as const;
-  const delayed = [60_000, 30_000].map(
-    (ms) => ({ state: "delayed", dueAt: new Date(Date.now() + ms) }) as const,
-  );
-  expect(nextDueIn([waiting])).toBeUndefined();
-  const dueIn = nextDueIn([waiting, ...delayed]);
-  expect(dueIn).toBeGreaterThan(20_000);
-  expect(dueIn).toBeLessThanOrEqual(30_000);
 });

@@ -192,7 +192,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
       { queue: "away", id: "reported" },
       { queue: "sums", id: "done" },
     ],
-    schedules: [{ after: "rarely", limit }, { limit }],
+    schedules: [{ after: "rarely", name: "yearly", limit }, { after: "rarely", limit }, { limit }],
     subscriptions: [{ after: "news" }, {}],
     version: [{ machine: "versioned", atLeast: 0 }],
     changes: [{ after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false }],

@@ -103,7 +103,7 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
 
 const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
 
-/** The parts of a client that the features on top of it use: `quorate/http` and `quorate/two-phase`. */
+/** The parts of a client that the features on top of it use: `quorate/http`, `quorate/two-phase` and the dashboard. */
 export interface ClientParts {
   readonly calls: Calls;
   readonly ids: JobIds;

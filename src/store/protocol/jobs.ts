@@ -404,8 +404,8 @@ export const jobQueries = {
   },
   /** Asks for the job with an id. With `since` of an earlier answer, waits until that job or a later one with its id has ended. */
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
-  /** Asks for the schedules after a name, in order of their names. */
-  schedules: { after: optional(queueRule), limit },
+  /** Asks for the schedules after a name, in order of their names, or only for the one with this `name`. Members of version 0.2.0 ignore `name`. */
+  schedules: { after: optional(queueRule), limit, name: optional(queueRule) },
   /** Asks for the subscriptions of the topics after a name, in order of these names. There are no more if the answer is empty. */
   subscriptions: { after: optional(queueRule) },
 };
@@ -579,4 +579,9 @@ export type AnswerOfJobs =
   | ({ readonly type: "jobs" } & JobList)
   | ({ readonly type: "job" } & FoundJob)
   | { readonly type: "subscriptions"; readonly subscriptions: readonly Subscription[] }
-  | { readonly type: "schedules"; readonly schedules: readonly ScheduleStatus[] };
+  | {
+      readonly type: "schedules";
+      readonly schedules: readonly ScheduleStatus[];
+      /** The data of the jobs as JSON text, if the query has a `name` and this schedule exists. */
+      readonly data?: string;
+    };

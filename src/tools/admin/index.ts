@@ -1,4 +1,4 @@
-/** Exports of `quorate/admin`, for tools that work with the data of a cluster: backup files, exports, recovery, and the log. */
+/** Exports of `quorate/admin`, for tools that work with the data of a cluster: backup files, exports, recovery, the log, and the dashboard. */
 
 export { encodeBackup, readBackup, writeBackup } from "../../raft/storage/backup-file.ts";
 export type { Backup } from "../../raft/interfaces/state-machine.ts";
@@ -12,3 +12,5 @@ export type { BackupSummary, ExportOptions } from "./export.ts";
 export type { ExportCounts } from "./lines.ts";
 export { importFile } from "./import.ts";
 export type { ImportCounts, ImportOptions } from "./import.ts";
+export { dashboardHandler } from "../dashboard/handler.ts";
+export type { DashboardHandler, DashboardOptions } from "../dashboard/handler.ts";

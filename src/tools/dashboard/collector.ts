@@ -3,12 +3,13 @@
  * added, and the endpoints can be a part of the members.
  */
 
-import type { ClientLink, Clock, Timer } from "../../raft/index.ts";
+import type { ClientLink, Clock, Connection, Timer } from "../../raft/index.ts";
 import type { KvClient, MemberStatus } from "../../index.ts";
 import { STORE_NAME } from "../../index.ts";
-import { readLocks, readQueues, readTwoPhase } from "./lists.ts";
+import { partsOf } from "../../store/client/client.ts";
+import { readLocks, readTwoPhase } from "./lists.ts";
 import { answerOf, checkOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
-import type { DashboardState, LockList, Playground, QueueState, TwoPhaseList } from "./state.ts";
+import type { DashboardState, LockList, Playground, TwoPhaseList } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 
 const INTERVAL_MS = 500;
@@ -16,26 +17,18 @@ const INTERVAL_MS = 500;
 /** Maximum time to wait for the members before the state is published. A member that answers later is in the next state. */
 const PATIENCE_MS = 100;
 
-/** Interval at which locks and queues are read. */
+/** Interval at which locks and transactions are read. */
 const STORE_INTERVAL_MS = 2000;
 
-export interface CollectorOptions {
-  /** Addresses of members. */
-  readonly endpoints: readonly string[];
-  /** Reads locks and queues. */
-  readonly client: KvClient;
-  /** Creates a link for each client. */
-  readonly link: () => ClientLink;
-  readonly clock: Clock;
-  /** Whether the page may change keys. */
-  readonly allowsChanges: boolean;
-  /** Only for a cluster on this machine. */
-  readonly playground?: Playground | undefined;
-}
+/** Time after the last request for the state in which a page counts as open. */
+const OPEN_MS = 2500;
 
 export class Collector {
-  readonly feed: Feed = new Feed();
-  readonly #options: CollectorOptions;
+  readonly #client: KvClient;
+  readonly #playground: Playground | undefined;
+  readonly #clock: Clock;
+  readonly #endpoints: readonly string[];
+  readonly #link: () => ClientLink;
   readonly #timeline = new Timeline();
   readonly #load = new Load();
   /** One for each address, and one for each member that is asked through an endpoint. */
@@ -43,30 +36,44 @@ export class Collector {
   #known: readonly MemberStatus[] = [];
   #stateMachine: string | undefined;
   #locks: LockList | undefined;
-  #queues: readonly QueueState[] | undefined;
   #twoPhase: TwoPhaseList | undefined;
   #storeReadAt = -Infinity;
   #werePagesOpen = false;
   #timer: Timer | undefined;
   #isClosed = false;
+  #askedAt = -Infinity;
+  #state: DashboardState | undefined;
+  #onFirstState: () => void = () => undefined;
+  readonly #firstState = new Promise<void>((resolve) => (this.#onFirstState = resolve));
 
-  /** Starts to ask the members. */
-  constructor(options: CollectorOptions) {
-    const { clock, endpoints, link } = options;
-    this.#options = options;
-    this.#probes = endpoints.map((address) => new Probe(address, link(), clock));
+  /** Starts to ask the members, with the endpoints and the credentials of the client. `playground` is only for a cluster on this machine. */
+  constructor(client: KvClient, playground?: Playground) {
+    const { clock, endpoints, link } = partsOf(client).calls.settings;
+    this.#client = client;
+    this.#playground = playground;
+    this.#clock = clock;
+    this.#endpoints = endpoints;
+    this.#link = () => borrowed(link);
+    this.#probes = endpoints.map((address) => new Probe(address, this.#link(), clock));
     void this.#run();
+  }
+
+  /** Returns the latest state. The first one waits until each member has answered or counts as silent. `undefined` if it was closed before. */
+  async state(): Promise<DashboardState | undefined> {
+    this.#askedAt = this.#clock.now();
+    await this.#firstState;
+    return this.#state;
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    this.feed.close();
+    this.#onFirstState();
     await Promise.all(this.#probes.map((probe) => probe.close()));
   }
 
   async #run(): Promise<void> {
-    const { clock } = this.#options;
+    const clock = this.#clock;
     const answers = Promise.all(this.#probes.map((probe) => probe.ask()));
     await Promise.race([
       answers,
@@ -79,8 +86,8 @@ export class Collector {
   }
 
   #publish(): void {
-    const { allowsChanges, clock, playground } = this.#options;
-    const arePagesOpen = this.feed.size > 0;
+    const [now, playground] = [this.#clock.now(), this.#playground];
+    const arePagesOpen = now - this.#askedAt < OPEN_MS;
     if (arePagesOpen !== this.#werePagesOpen) playground?.onPages(arePagesOpen);
     this.#werePagesOpen = arePagesOpen;
 
@@ -89,14 +96,13 @@ export class Collector {
     this.#stateMachine = stateMachineOf(this.#probes, this.#known) ?? this.#stateMachine;
     const name = this.#stateMachine;
     const members = viewOf(this.#probes, this.#known, playground?.controls);
-    const now = clock.now();
-    if (this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined))
-      this.#timeline.record(now, members);
+    const isComplete = this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined);
+    if (isComplete) this.#timeline.record(now, members);
+    if (isComplete) this.#onFirstState();
     this.#load.record(now, this.#traffic());
-    this.feed.publish({
+    this.#state = {
       now,
       timelineMs: TIMELINE_MS,
-      allowsChanges,
       stateMachine: name === undefined ? undefined : { name, isStore: name === STORE_NAME },
       members,
       check: checkOf(this.#probes),
@@ -104,10 +110,9 @@ export class Collector {
       notes: this.#timeline.notes,
       load: this.#load.points,
       locks: this.#locks,
-      queues: this.#queues,
       twoPhase: this.#twoPhase,
       counter: playground?.counter,
-    });
+    };
   }
 
   /**
@@ -115,7 +120,7 @@ export class Collector {
    * an endpoint, until it answers at its own address: behind a balancer, it never will.
    */
   #updateProbes(): void {
-    const { clock, endpoints, link } = this.#options;
+    const [clock, endpoints, link] = [this.#clock, this.#endpoints, this.#link];
     const direct = this.#probes.filter(({ relay }) => relay === undefined);
     const open = endpoints.filter((each) =>
       direct.some(({ address, isAnswering }) => address === each && isAnswering),
@@ -148,86 +153,49 @@ export class Collector {
     return new Map(found);
   }
 
-  /** Reads locks and queues only while a page shows them. While the cluster has no leader, the page keeps the last ones. */
+  /** Reads locks and transactions only while a page shows them. While the cluster has no leader, the page keeps the last ones. */
   async #readStore(): Promise<void> {
-    const { client, clock } = this.#options;
+    const [client, clock] = [this.#client, this.#clock];
     if (this.#stateMachine !== STORE_NAME) return;
-    if (this.feed.size === 0 || clock.now() - this.#storeReadAt < STORE_INTERVAL_MS) return;
+    if (!this.#werePagesOpen || clock.now() - this.#storeReadAt < STORE_INTERVAL_MS) return;
     this.#storeReadAt = clock.now();
     const options = { timeoutMs: STORE_INTERVAL_MS };
-    const [locks, queues, twoPhase] = await Promise.allSettled([
+    const [locks, twoPhase] = await Promise.allSettled([
       readLocks(client, options),
-      readQueues(client, options),
       readTwoPhase(client, options),
     ]);
     if (locks.status === "fulfilled") this.#locks = locks.value;
-    if (queues.status === "fulfilled") this.#queues = queues.value;
     if (twoPhase.status === "fulfilled") this.#twoPhase = twoPhase.value;
   }
 }
 
-// Sends the state to all open pages as server-sent events. Each event is encoded once for all of them.
-
-/** Maximum number of open pages. */
-const MAX_FOLLOWERS = 1000;
-
-/** Number of unsent bytes at which a page is disconnected, because it reads too slowly. It connects again by itself. */
-const MAX_BUFFERED_BYTES = 2 ** 20;
-
-/** The methods of a `ServerResponse` that are needed. */
-interface Follower {
-  /** Number of bytes that have not left yet. */
-  readonly writableLength: number;
-  write(text: string): unknown;
-  end(): unknown;
-  destroy(): unknown;
-  on(event: "close", listener: () => void): unknown;
-}
-
-export class Feed {
-  readonly #followers = new Set<Follower>();
-  /** The fields of the last event, as JSON. */
-  readonly #sent = new Map<string, string>();
-  #state: DashboardState | undefined;
-
-  /** Number of open pages. */
-  get size(): number {
-    return this.#followers.size;
-  }
-
-  /** Sends the present state and then every change. Returns false if there are too many followers. */
-  add(follower: Follower): boolean {
-    if (this.#followers.size >= MAX_FOLLOWERS) return false;
-    this.#followers.add(follower);
-    follower.on("close", () => this.#followers.delete(follower));
-    if (this.#state !== undefined) follower.write(eventOf(JSON.stringify(this.#state)));
-    return true;
-  }
-
-  publish(state: DashboardState): void {
-    this.#state = state;
-    const event = eventOf(`{${this.#changedFields(state).join()}}`);
-    for (const follower of this.#followers) {
-      if (follower.writableLength > MAX_BUFFERED_BYTES) follower.destroy();
-      else follower.write(event);
-    }
-  }
-
-  /** Disconnects all pages. */
-  close(): void {
-    for (const follower of this.#followers) follower.end();
-  }
-
-  #changedFields(state: DashboardState): readonly string[] {
-    return Object.entries({ ...state, load: state.load.slice(-1) }).flatMap(([name, value]) => {
-      const json = JSON.stringify(value) as string | undefined;
-      if (json === undefined || this.#sent.get(name) === json) return [];
-      this.#sent.set(name, json);
-      return [`"${name}":${json}`];
-    });
-  }
-}
-
-function eventOf(json: string): string {
-  return `data: ${json}\n\n`;
+/** Returns a link that connects like `link`, but closes only its own connections. */
+function borrowed(link: ClientLink): ClientLink {
+  const open = new Set<Connection>();
+  let isClosed = false;
+  return {
+    async connect(address, handler, ...rest) {
+      const connection: Connection = await link.connect(
+        address,
+        {
+          onFrame: (frame) => handler.onFrame(frame),
+          onProgress: () => handler.onProgress?.(),
+          onDrained: () => handler.onDrained?.(),
+          onClose(error) {
+            open.delete(connection);
+            handler.onClose(error);
+          },
+        },
+        ...rest,
+      );
+      if (isClosed) connection.close();
+      else open.add(connection);
+      return connection;
+    },
+    close() {
+      isClosed = true;
+      for (const connection of open) connection.close();
+      return Promise.resolve();
+    },
+  };
 }

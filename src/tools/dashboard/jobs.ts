@@ -1,114 +1,181 @@
-/** Reads and changes the jobs of a queue for the page. `quorate jobs show` prints the same fields. */
+/** Reads and changes queues, jobs and schedules for the page. */
 
+import { isRaftError, RaftError, valueFromJson } from "../../index.ts";
+import type { JobPriority, JobState, KvClient, KvJobInfo, KvValue } from "../../index.ts";
 import { systemClock } from "../../raft/index.ts";
-import { valueToJson } from "../../index.ts";
-import type { JobState, KvClient, KvJobInfo, KvValue } from "../../index.ts";
+import { partsOf } from "../../store/client/client.ts";
+import { JobLookups } from "../../store/client/jobs/lookups.ts";
 import { holderOf } from "../../store/util/holders.ts";
-import type { JobAction, JobLine, ShownJob } from "./state.ts";
-import { visible } from "../../raft/util/logging.ts";
+import type { Answers, JobLine, Page } from "./api.ts";
+import { CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
+import type { Fields } from "./reading.ts";
 
-/** Maximum number of jobs that are read to find those that run. */
-const MAX_READ = 1000;
+/** The lists that together have all jobs of a queue. The first one has those that are waiting, delayed or running. */
+const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
 
-/** Maximum number of jobs that have not ended, and of dead letters, that the page shows for a queue. */
-const MAX_JOBS = 50;
+const MOVED_ON = "the state of the job has changed in the meantime";
 
-/** Maximum number of finished jobs that it shows. */
-const MAX_FINISHED = 10;
-
-const ACTIONS: Partial<Record<JobState, readonly JobAction[]>> = {
-  waiting: ["cancel"],
-  delayed: ["retry", "cancel"],
-  running: ["cancel"],
-  dead: ["retry"],
-};
-
-/** Returns the oldest dead letters, the running and waiting jobs, the delayed ones in the order in which they become due, and the latest finished ones. */
-export async function readJobs(client: KvClient, name: string): Promise<readonly JobLine[]> {
-  const queue = client.queue(name);
-  const [dead, live, ...finished] = await Promise.all([
-    queue.list({ state: "dead", limit: MAX_JOBS }),
-    queue.list({ limit: MAX_READ }),
-    ...(["done", "undone", "cancelled"] as const).map((state) =>
-      queue.list({ state, limit: MAX_FINISHED }),
-    ),
-  ]);
-  const sorted = live.jobs.toSorted(
-    (a, b) => place(a) - place(b) || (a.state === "delayed" ? timeOf(a) - timeOf(b) : 0),
-  );
-  const latest = finished.flatMap(({ jobs }) => jobs).toSorted((a, b) => timeOf(b) - timeOf(a));
-  return [...dead.jobs, ...sorted.slice(0, MAX_JOBS), ...latest.slice(0, MAX_FINISHED)].map(lineOf);
+export function listQueues(client: KvClient, fields: Fields): Promise<Answers["queues"]> {
+  return listByName(fields, async (after, limit) => {
+    return (await callsOf(client).ask({ type: "queues", after, limit }, CALL)).answer.queues;
+  });
 }
 
-export async function readJob(
-  client: KvClient,
-  queue: string,
-  id: string,
-): Promise<ShownJob | undefined> {
-  const job = await client.queue(queue).get(id);
-  return job && { fields: fieldsOfJob(job), actions: ACTIONS[job.state] ?? [] };
+export function listSchedules(client: KvClient, fields: Fields): Promise<Answers["schedules"]> {
+  return listByName(fields, async (after, limit) => {
+    return (await callsOf(client).ask({ type: "schedules", after, limit }, CALL)).answer.schedules;
+  });
 }
 
-/** Cancels a job, or runs a dead letter or a delayed job now. Returns the reason why nothing was changed, or `undefined`. */
-export async function changeJob(
-  client: KvClient,
-  name: string,
-  id: string,
-  action: JobAction,
-): Promise<string | undefined> {
-  const queue = client.queue(name);
-  let isChanged: boolean;
-  if (action === "cancel") isChanged = await queue.cancel(id);
-  else if ((await queue.get(id))?.state === "dead") isChanged = (await queue.redrive({ id })) > 0;
-  else isChanged = await queue.reschedule(id, { delayMs: 0 });
-  return isChanged
-    ? undefined
-    : "Nothing was changed: the job has moved on, or a newer job had its id.";
-}
+/**
+ * Returns a page of the jobs in a state, or in all states. `search` selects those that have this text in their id, key, group, data or error. The
+ * job with exactly this id comes first, whatever its state is and however long the queue is.
+ */
+export async function listJobs(client: KvClient, fields: Fields): Promise<Answers["jobs"]> {
+  const name = fields.text("queue");
+  const [state, search = "", after] = ["state", "search", "after"].map(fields.optional);
+  const query = { type: "queues", after: undefined, limit: 1, queue: name } as const;
+  const [queue] = (await callsOf(client).ask(query, CALL)).answer.queues;
+  const exact = search === "" ? undefined : await client.queue(name).get(search, CALL);
+  const lookups = new JobLookups(partsOf(client).leases, name);
+  const lists = state === undefined ? ALL_LISTS : [state as JobState];
+  // A member finds running or delayed jobs only by reading all others, so the search ends when it has seen them all.
+  let unseen = state === "running" || state === "delayed" ? (queue?.[state] ?? 0) : Infinity;
 
-/** Returns the name and the text of each field that a job has. */
-export function fieldsOfJob(job: KvJobInfo): ShownJob["fields"] {
-  const fields = {
-    State: job.state,
-    Data: jsonOf(job.data),
-    Progress: jsonOf(job.progress),
-    Result: job.resultProblem === undefined ? jsonOf(job.result) : `none: ${job.resultProblem}`,
-    Error: job.error,
-    Stack: job.stack,
-    Failures: job.failures.map(({ at, error }) => `${at.toJSON()} ${visible(error)}`).join("\n"),
-    Attempts: String(job.attempts),
-    Key: job.key,
-    Group: job.group,
-    Priority: job.priority === "normal" ? undefined : job.priority,
-    Process: processOf(job),
-    Added: job.addedAt?.toJSON(),
-    Due: job.dueAt?.toJSON(),
-    Started: job.startedAt?.toJSON(),
-    Ended: job.endedAt?.toJSON(),
+  // A position is the number of a list, followed by the position in this list.
+  const read = async (position = "0", limit: number): Promise<Page<KvJobInfo>> => {
+    const at = Number(position[0]);
+    const selection = { state: lists[at], after: position.slice(1) || undefined, limit };
+    const { jobs, next } = await lookups.part(selection, CALL);
+    if (search === "" && (unseen -= jobs.length) <= 0) return { items: jobs, next: undefined };
+    if (next !== undefined) return { items: jobs, next: `${at}${next}` };
+    return { items: jobs, next: at + 1 < lists.length ? String(at + 1) : undefined };
   };
-  return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
+  const contains = matcherOf(search);
+  const matches = (job: KvJobInfo): boolean =>
+    (job.id !== exact?.id || job.isSuperseded) &&
+    [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
+  const { items, next } = await fillPage(after, read, search === "" ? undefined : matches);
+  const first = exact !== undefined && after === undefined ? [exact] : [];
+  return { queue, items: [...first, ...items].map(lineOf), next };
 }
 
-function place({ state }: KvJobInfo): number {
-  return ["running", "waiting", "delayed"].indexOf(state);
+export async function readJob(client: KvClient, { text }: Fields): Promise<Answers["job"]> {
+  const job = await client.queue(text("queue")).get(text("id"), CALL);
+  if (job === undefined) return { job };
+  const { state, resultProblem, error, stack, attempts, key, group, priority, host } = job;
+  const [Added, Due, Started, Ended] = [job.addedAt, job.dueAt, job.startedAt, job.endedAt].map(
+    (date) => date?.getTime(),
+  );
+  const [progress, result] = [job.progress, job.result].map((value) =>
+    value === undefined ? undefined : jsonOf(value),
+  );
+  const values = { data: jsonOf(job.data), progress, result, resultProblem };
+  const failures = job.failures.map((failure) => ({ ...failure, at: failure.at.getTime() }));
+  const process = host === undefined ? undefined : holderOf(host, job.process);
+  const facts = { state, key, group, priority, process, times: { Added, Due, Started, Ended } };
+  return { job: { ...facts, ...values, attempts, error, stack, failures } };
+}
+
+export async function retryDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
+  const count = await inParts(client.queue(text("queue")).redrive(CALL));
+  if (count === 0)
+    throw new Unchanged("there is no dead letter without a newer job of the same id");
+  return `${deadLetters(count)} will run again.`;
+}
+
+export async function deleteDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
+  const { deleted, kept } = await inParts(client.queue(text("queue")).deleteDeadLetters(CALL));
+  const rest = kept === 0 ? "" : ` Kept ${deadLetters(kept)} of sagas whose steps were not undone.`;
+  return `Deleted ${deadLetters(deleted)}.${rest}`;
+}
+
+export async function addJob(client: KvClient, { text, optional }: Fields): Promise<string> {
+  const priority = optional("priority") as JobPriority | undefined;
+  const options = { ...CALL, key: optional("key"), group: optional("group"), priority };
+  const { id } = await client.queue(text("queue")).enqueue(valueFromJson(text("data")), options);
+  return `Added the job ${id}.`;
+}
+
+/** Runs a dead letter or a delayed job now. */
+export async function retryJob(client: KvClient, { text }: Fields): Promise<string> {
+  const [queue, id] = [client.queue(text("queue")), text("id")];
+  if (text("state") !== "dead") {
+    if (await queue.reschedule(id, { ...CALL, delayMs: 0 })) return "The job is due now.";
+    throw new Unchanged(MOVED_ON);
+  }
+  if ((await queue.redrive({ ...CALL, id })) > 0) return "The job will run again.";
+  throw new Unchanged("the job is no longer a dead letter, or a newer job had its id");
+}
+
+export async function cancelJob(client: KvClient, { text }: Fields): Promise<string> {
+  if (await client.queue(text("queue")).cancel(text("id"), CALL)) return "The job is cancelled.";
+  throw new Unchanged(MOVED_ON);
+}
+
+/** Deletes a job if it still has the state that the user has seen. */
+export async function deleteJob(client: KvClient, { text }: Fields): Promise<string> {
+  const [queue, id] = [client.queue(text("queue")), text("id")];
+  const isSame = (await queue.get(id, CALL))?.state === text("state");
+  if (isSame && (await queue.delete(id, CALL))) return "The job is deleted.";
+  throw new Unchanged(MOVED_ON);
+}
+
+/** Adds a job with the data of a schedule. Its id has the form of an occurrence, so a cron job gets the present time as `scheduledAt`. */
+export async function runSchedule(client: KvClient, { text }: Fields): Promise<string> {
+  const name = text("name");
+  const query = { type: "schedules", after: undefined, limit: 1, name } as const;
+  const { schedules, data } = (await callsOf(client).ask(query, CALL)).answer;
+  const [schedule] = schedules;
+  if (schedule === undefined) throw new Unchanged("the schedule does not exist any more");
+  if (data === undefined) throw new Unchanged("this needs quorate 0.3.0 on all members");
+  const id = `${name}/${new Date(systemClock.wallTime()).toJSON()}`;
+  await client.queue(schedule.queue).enqueue(valueFromJson(data), { ...CALL, id });
+  return `Added the job ${id}.`;
+}
+
+function callsOf(client: KvClient) {
+  return partsOf(client).leases.calls;
+}
+
+/** Returns a page of a list that is in order of its names. `search` selects the names that contain it. */
+function listByName<Item extends { readonly name: string }>(
+  { optional }: Fields,
+  read: (after: string | undefined, limit: number) => Promise<readonly Item[]>,
+): Promise<Page<Item>> {
+  const search = optional("search") ?? "";
+  const contains = matcherOf(search);
+  const readPart = async (after: string | undefined, limit: number): Promise<Page<Item>> => {
+    const all = await read(after, limit + 1);
+    const items = all.slice(0, limit);
+    return { items, next: all.length > limit ? items.at(-1)?.name : undefined };
+  };
+  const matches = search === "" ? undefined : ({ name }: Item) => contains(name);
+  return fillPage(optional("after"), readPart, matches);
+}
+
+function matcherOf(search: string): (text: string | undefined) => boolean {
+  const wanted = search.toLowerCase();
+  return (text) => text?.toLowerCase().includes(wanted) === true;
 }
 
 function lineOf(job: KvJobInfo): JobLine {
-  const { id, state, attempts, error } = job;
-  const agoMs = systemClock.wallTime() - timeOf(job);
-  const durationMs = Math.max(0, state === "delayed" ? -agoMs : agoMs);
-  return { id, state, durationMs, attempts, process: processOf(job), error };
+  const { id, state, attempts, isSuperseded } = job;
+  const at = Number(job.endedAt ?? job.startedAt ?? job.dueAt);
+  const error = job.error === undefined || state === "done" ? undefined : shortened(job.error);
+  return { id, state, at, attempts, data: cellOf(job.data as KvValue).text, error, isSuperseded };
 }
 
-/** Returns the moment in milliseconds since 1970 at which a job has got its state, or becomes due. */
-function timeOf({ endedAt, startedAt, dueAt }: KvJobInfo): number {
-  return Number(endedAt ?? startedAt ?? dueAt);
+/** Waits for a call that sends several commands. If a later one is rejected, the earlier ones have had their effect. */
+async function inParts<Result>(call: Promise<Result>): Promise<Result> {
+  try {
+    return await call;
+  } catch (cause) {
+    if (!isRaftError(cause)) throw cause;
+    throw new RaftError(cause.code, cause.message, { cause, outcome: "unknown" });
+  }
 }
 
-function processOf({ host, process }: KvJobInfo): string | undefined {
-  return host === undefined ? undefined : holderOf(host, process);
-}
-
-function jsonOf(value: unknown): string | undefined {
-  return value === undefined ? undefined : valueToJson(value as KvValue);
+function deadLetters(count: number): string {
+  return `${count.toLocaleString("en-US")} dead letter${count === 1 ? "" : "s"}`;
 }

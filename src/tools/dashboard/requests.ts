@@ -1,170 +1,139 @@
-/** Answers the requests of the page, except for its files and events. The page can send anything, so everything is checked. */
+/** Answers the questions and the changes of the page. The page can send anything, so everything is checked. */
 
-import { isRaftError, messageOf } from "../../raft/errors.ts";
-import { valueFromJson, valueToJson } from "../../index.ts";
-import type { Expectation, KvClient, KvValue } from "../../index.ts";
-import { changeJob, readJob, readJobs } from "./jobs.ts";
+import type { KvClient } from "../../index.ts";
+import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
+import { isObject } from "../../raft/util/check-options.ts";
+import type { Answers, Change, Outcome, PageSettings, View } from "./api.ts";
+import * as jobs from "./jobs.ts";
+import { CALL, Unchanged } from "./reading.ts";
+import type { Fields } from "./reading.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
-import type { KeyChange, KeyPage, Playground, ShownKey } from "./state.ts";
+import type { DashboardState, Playground } from "./state.ts";
+import * as tables from "./tables.ts";
 
-/** The HTTP status and the JSON of an answer. An answer to a refused request has the property `problem`. */
-export interface PageAnswer {
-  readonly status: number;
-  readonly body: unknown;
-}
-
-export interface PageRequests {
+export interface Context extends PageSettings {
   readonly client: KvClient;
-  readonly allowsChanges: boolean;
-  readonly playground: Playground | undefined;
+  /** Returns `undefined` if the client is closed. */
+  readonly state: () => Promise<DashboardState | undefined>;
+  /** Only for a cluster on this machine. */
+  readonly playground?: Playground | undefined;
 }
 
-/** Answers a request that reads. Returns `undefined` if the path is unknown. */
-export function answerGet(
-  { client }: PageRequests,
-  path: string,
-  query: URLSearchParams,
-): Promise<PageAnswer> | undefined {
-  const field = (name: string): string => query.get(name) ?? "";
-  switch (path) {
-    case "keys":
-      return answer(() => listKeys(client, field("prefix"), field("after")));
-    case "key":
-      return answer(async () => (await readKey(client, field("key"))) ?? null);
-    case "jobs":
-      return answer(() => readJobs(client, field("queue")));
-    case "job":
-      return answer(async () => (await readJob(client, field("queue"), field("id"))) ?? null);
-    default:
-      return undefined;
-  }
+export interface Answer {
+  readonly status: number;
+  readonly json: unknown;
 }
 
-/** Answers a request that changes something. Returns `undefined` if the path is unknown. */
-export function answerPost(
-  { client, allowsChanges, playground }: PageRequests,
-  path: string,
-  body: unknown,
-): Promise<PageAnswer> | undefined {
-  if (path === "key") {
-    if (!allowsChanges) return refuse(403, "This page is read-only.");
-    const change = keyChangeFrom(body);
-    if (change === undefined) return refuse(400, "Expected the change of a key.");
-    return answer(async () => ({ problem: await changeKey(client, change) }));
-  }
-  if (path === "job") {
-    if (!allowsChanges) return refuse(403, "This page is read-only.");
-    const { queue, id, action } = fieldsOf(body);
-    const isAction = action === "retry" || action === "cancel";
-    if (typeof queue !== "string" || typeof id !== "string" || !isAction)
-      return refuse(400, "Expected a queue, an id, and the action retry or cancel.");
-    return answer(async () => ({ problem: await changeJob(client, queue, id, action) }));
-  }
-  if (path === "member" && playground !== undefined) {
-    const { id, action } = fieldsOf(body);
-    const known = MEMBER_ACTIONS.find((name) => name === action);
-    if (typeof id !== "string" || known === undefined)
-      return refuse(400, `Expected an id and one of ${MEMBER_ACTIONS.join(", ")}.`);
-    const isDone = playground.act(id, known);
-    return isDone
-      ? answer(() => ({}))
-      : refuse(409, `The state of ${id} has changed, so this is not possible now.`);
-  }
-  return undefined;
-}
+/** The view that a request belongs to, and the function that answers it. */
+type Route<Result> = readonly [
+  view: View,
+  run: (client: KvClient, fields: Fields, context: Context) => Promise<Result> | Result,
+];
 
-async function answer(call: () => unknown): Promise<PageAnswer> {
+const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
+  state: ["cluster", (_client, _fields, context) => stateOf(context)],
+  queues: ["queues", jobs.listQueues],
+  jobs: ["queues", jobs.listJobs],
+  job: ["queues", jobs.readJob],
+  schedules: ["schedules", jobs.listSchedules],
+  tables: ["tables", tables.listTables],
+  rows: ["tables", tables.listRows],
+  key: ["tables", tables.readKey],
+};
+
+/** Each function returns a sentence about its effect. */
+const CHANGES: Readonly<Record<Change, Route<string>>> = {
+  member: ["cluster", (_client, fields, { playground }) => actOnMember(fields, playground)],
+  pause: ["queues", (client, fields) => setPaused(client, fields, true)],
+  resume: ["queues", (client, fields) => setPaused(client, fields, false)],
+  "retry-dead": ["queues", jobs.retryDeadLetters],
+  "delete-dead": ["queues", jobs.deleteDeadLetters],
+  "add-job": ["queues", jobs.addJob],
+  "retry-job": ["queues", jobs.retryJob],
+  "cancel-job": ["queues", jobs.cancelJob],
+  "delete-job": ["queues", jobs.deleteJob],
+  "run-schedule": ["schedules", jobs.runSchedule],
+  "save-key": ["tables", tables.saveKey],
+  "delete-key": ["tables", tables.deleteKey],
+};
+
+export async function answerQuestion(context: Context, query: URLSearchParams): Promise<Answer> {
+  const run = routeOf<unknown>(context, QUESTIONS, query.get("ask") ?? "");
+  if (run === undefined) return UNKNOWN;
   try {
-    return { status: 200, body: await call() };
+    const fields = fieldsOf(Object.fromEntries(query));
+    return { status: 200, json: await run(context.client, fields, context) };
   } catch (error) {
-    if (!isRaftError(error)) throw error;
-    const effect = error.outcome === "unknown" ? "The change may have been applied. " : "";
-    return { status: 503, body: { problem: `${effect}${error.code}: ${messageOf(error)}` } };
+    return failureOf(error, "");
   }
 }
 
-function refuse(status: number, problem: string): Promise<PageAnswer> {
-  return Promise.resolve({ status, body: { problem } });
-}
-
-function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null ? { ...value } : {};
-}
-
-function keyChangeFrom(body: unknown): KeyChange | undefined {
-  const { key, value, index } = fieldsOf(body);
-  const { type, text } = fieldsOf(value);
-  if (typeof key !== "string") return undefined;
-  if (index !== undefined && !Number.isSafeInteger(index)) return undefined;
-  const known = { key, index: index as number | undefined };
-  if (value === undefined) return { ...known, value: undefined };
-  const isValue =
-    (type === "text" || type === "number" || type === "json") && typeof text === "string";
-  return isValue ? { ...known, value: { type, text } } : undefined;
-}
-
-// Reads and changes keys for the page. Values are sent as text, because JSON has no bytes.
-
-/** Number of keys that are read at a time. */
-const PAGE = 100;
-
-/** Maximum length of a value in a list. The whole value is only read to edit it. */
-const MAX_PREVIEW = 200;
-
-/** Lists keys that begin with `prefix`, after the key `after`. */
-async function listKeys(client: KvClient, prefix: string, after: string): Promise<KeyPage> {
-  const { entries, more } = await client.range({ prefix, after, limit: PAGE });
-  const keys = entries.map(({ key, value, index }) => shownKey(key, value, index, MAX_PREVIEW));
-  return { keys, hasMore: more };
-}
-
-/** Returns a key with its whole value, or `undefined` if it does not exist. */
-async function readKey(client: KvClient, key: string): Promise<ShownKey | undefined> {
-  const { value, modifiedIndex } = await client.get(key);
-  if (value === undefined || modifiedIndex === undefined) return undefined;
-  return shownKey(key, value, modifiedIndex, Infinity);
-}
-
-/** Returns the reason why nothing was changed, or `undefined`. */
-async function changeKey(
-  client: KvClient,
-  { key, value, index }: KeyChange,
-): Promise<string | undefined> {
-  const next = value === undefined ? undefined : valueIn(value);
-  if (value !== undefined && next === undefined) {
-    const wanted = value.type === "number" ? "a number" : "JSON";
-    return `Nothing was changed: ${JSON.stringify(value.text)} is not ${wanted}.`;
-  }
-  const expected: Expectation = index === undefined ? { type: "absent" } : { type: "index", index };
-  const { status } = await client.compareAndSet(key, expected, next);
-  if (status === "ok") return undefined;
-  return index === undefined
-    ? "Nothing was changed: the key exists already."
-    : "Nothing was changed: another client has written the key in the meantime.";
-}
-
-/** Returns `undefined` if the text does not have its type. */
-function valueIn({ type, text }: NonNullable<KeyChange["value"]>): KvValue | undefined {
-  if (type === "text") return text;
-  if (type === "number")
-    return text.trim() !== "" && Number.isFinite(Number(text)) ? Number(text) : undefined;
+/** `readBody` is only called if the change is allowed. */
+export async function answerChange(
+  context: Context,
+  name: string,
+  readBody: () => Promise<unknown>,
+): Promise<Answer> {
+  const run = routeOf(context, CHANGES, name);
+  if (run === undefined) return UNKNOWN;
+  if (!context.allowsChanges) return refusal(403, "This page is read-only.");
   try {
-    return valueFromJson(text);
-  } catch {
-    return undefined;
+    const text = await run(context.client, fieldsOf(await readBody()), context);
+    return { status: 200, json: { text } satisfies Outcome };
+  } catch (error) {
+    if (error instanceof Unchanged) return refusal(409, `Nothing was changed: ${error.message}.`);
+    const isOpen = isRaftError(error) && error.outcome === "unknown";
+    return failureOf(error, isOpen ? "The change may have been applied, or a part of it. " : "");
   }
 }
 
-function shownKey(key: string, value: KvValue, index: number, maxLength: number): ShownKey {
-  if (typeof value === "number")
-    return { key, type: "number", text: String(value), length: 8, index };
-  if (typeof value !== "string" && !(value instanceof Uint8Array)) {
-    const json = valueToJson(value);
-    return { key, type: "json", text: json.slice(0, maxLength), length: json.length, index };
-  }
-  const { length } = value;
-  if (typeof value === "string")
-    return { key, type: "text", text: value.slice(0, maxLength), length, index };
-  const text = Buffer.from(value.subarray(0, maxLength / 2)).toString("hex");
-  return { key, type: "bytes", text, length, index };
+export function refusal(status: number, text: string): Answer {
+  return { status, json: { text } satisfies Outcome };
+}
+
+const UNKNOWN = refusal(404, "The dashboard does not know this request. Reload the page.");
+
+function routeOf<Result>(
+  { views }: Context,
+  routes: Readonly<Record<string, Route<Result>>>,
+  name: string,
+): Route<Result>[1] | undefined {
+  const route = Object.hasOwn(routes, name) ? routes[name] : undefined;
+  return route !== undefined && views.includes(route[0]) ? route[1] : undefined;
+}
+
+function fieldsOf(given: unknown): Fields {
+  const optional = (name: string): string | undefined => {
+    const value = isObject(given) ? given[name] : undefined;
+    return value === undefined || typeof value === "string" ? value : invalid(name);
+  };
+  return { optional, text: (name) => optional(name) ?? invalid(name) };
+}
+
+function invalid(name: string): never {
+  throw rejection("RAFT_INVALID_COMMAND", `the field ${name} must be a text`);
+}
+
+function failureOf(error: unknown, preface: string): Answer {
+  if (error instanceof SyntaxError) return refusal(400, `This is not valid JSON: ${error.message}`);
+  if (!isRaftError(error)) return refusal(500, messageOf(error));
+  const isInvalid = /INVALID|TOO_LARGE/.test(error.code);
+  return refusal(isInvalid ? 400 : 503, `${preface}${error.code}: ${error.message}`);
+}
+
+async function stateOf(context: Context): Promise<DashboardState> {
+  const state = await context.state();
+  if (state === undefined) throw rejection("RAFT_STOPPED", "the client is closed");
+  return state;
+}
+
+function actOnMember({ text }: Fields, playground: Playground | undefined): string {
+  const action = MEMBER_ACTIONS.find((name) => name === text("action"));
+  if (action !== undefined && playground?.act(text("id"), action) === true) return "";
+  throw new Unchanged(`the state of ${text("id")} does not allow this`);
+}
+
+async function setPaused(client: KvClient, { text }: Fields, isPaused: boolean): Promise<string> {
+  await client.queue(text("queue"))[isPaused ? "pause" : "resume"](CALL);
+  return isPaused ? "The queue is paused. Running jobs go on." : "The queue is no longer paused.";
 }

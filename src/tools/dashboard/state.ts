@@ -1,5 +1,5 @@
 /**
- * The data that the page and its server exchange. All times are in milliseconds of the clock of the dashboard. The page is compiled for browsers, so
+ * The state of the cluster, as the page gets it. All times are in milliseconds of the clock of the dashboard. The page is compiled for browsers, so
  * this file must not import anything.
  */
 
@@ -134,50 +134,10 @@ export interface TwoPhaseList {
   readonly isPartial: boolean;
 }
 
-export interface QueueState {
-  readonly name: string;
-  /** Texts about the schedules of the queue that have skipped occurrences. */
-  readonly skips: readonly string[];
-  readonly isPaused: boolean;
-  readonly waiting: number;
-  /** Number of jobs that are not due yet, or wait for their next attempt. */
-  readonly delayed: number;
-  readonly running: number;
-  readonly dead: number;
-  readonly finished: number;
-  /** Time until the next delayed job is due. `undefined` if none is delayed, or there are too many jobs to find it. */
-  readonly nextDueMs: number | undefined;
-}
-
-/** A job in the list of its queue. */
-export interface JobLine {
-  readonly id: string;
-  readonly state: string;
-  /** Time for which the job has had its state, or in which it becomes due. */
-  readonly durationMs: number;
-  readonly attempts: number;
-  /** The process that runs the job. */
-  readonly process: string | undefined;
-  /** The reason of the last failure. */
-  readonly error: string | undefined;
-}
-
-export type JobAction = "retry" | "cancel";
-
-/** A job that the user has opened. */
-export interface ShownJob {
-  readonly fields: readonly (readonly [name: string, text: string])[];
-  /** The actions that make sense in its state. */
-  readonly actions: readonly JobAction[];
-}
-
-/** The state of the page. The first event has all fields, and each later event those that have changed. */
 export interface DashboardState {
   readonly now: number;
   /** Time that the timeline covers. */
   readonly timelineMs: number;
-  /** Whether the page may change keys and jobs. */
-  readonly allowsChanges: boolean;
   /** The state machine of the cluster, or `undefined` if no member has answered yet. Only the store has keys, locks and queues. */
   readonly stateMachine: { readonly name: string; readonly isStore: boolean } | undefined;
   readonly members: readonly Member[];
@@ -186,40 +146,13 @@ export interface DashboardState {
   readonly spans: Readonly<Record<string, readonly Span[]>>;
   /** The latest ones, the newest first. */
   readonly notes: readonly Note[];
-  /** The points of the last minutes, the oldest first. Later events have only the latest one. */
+  /** The points of the last minutes, the oldest first. */
   readonly load: readonly LoadPoint[];
   /** `undefined` if no answer has arrived yet. */
   readonly locks: LockList | undefined;
-  readonly queues: readonly QueueState[] | undefined;
   readonly twoPhase: TwoPhaseList | undefined;
   /** `undefined` unless the cluster is a local one. */
   readonly counter: CounterState | undefined;
-}
-
-/** A key as the page shows it. */
-export interface ShownKey {
-  readonly key: string;
-  readonly type: "text" | "number" | "json" | "bytes";
-  /** The beginning of the value. Bytes are in hexadecimal. */
-  readonly text: string;
-  /** Length of the whole value in characters or bytes. */
-  readonly length: number;
-  /** Log index of the last write. */
-  readonly index: number;
-}
-
-export interface KeyPage {
-  readonly keys: readonly ShownKey[];
-  readonly hasMore: boolean;
-}
-
-/** A change of one key. It is refused if the key has changed since the page has read it. */
-export interface KeyChange {
-  readonly key: string;
-  /** `undefined` deletes the key. */
-  readonly value: { readonly type: "text" | "number" | "json"; readonly text: string } | undefined;
-  /** The log index of the write that the user has seen, or `undefined` if the key must not exist. */
-  readonly index: number | undefined;
 }
 
 // Actions of the page on a cluster that runs on this machine. `quorate start` carries them out.

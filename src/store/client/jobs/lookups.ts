@@ -12,7 +12,7 @@ import {
 } from "../../../raft/util/check-options.ts";
 import type { JobPriority } from "../../protocol/job-operations.ts";
 import { JOB_STATES } from "../../protocol/jobs.ts";
-import type { JobState, JobStatus } from "../../protocol/jobs.ts";
+import type { JobState, JobStatus, QueryForJobs } from "../../protocol/jobs.ts";
 import { dataIn } from "../../protocol/plain-data.ts";
 import type { ClientLeases } from "../leases.ts";
 
@@ -100,16 +100,24 @@ export class JobLookups {
   async list(options: ListJobsOptions): Promise<KvJobPage> {
     checkOptions(options, listRules);
     const { state, after, limit = 100, ...rest } = options;
-    const query = { type: "jobs", queue: this.#queue, state } as const;
     const jobs: KvJobInfo[] = [];
     let next = after;
     do {
-      const part = { ...query, after: next, limit: limit - jobs.length };
-      const { answer } = await this.#leases.calls.ask(part, rest);
-      jobs.push(...answer.jobs.map((job) => this.#infoOf(job, answer.time)));
-      ({ next } = answer);
+      const part = await this.part({ state, after: next, limit: limit - jobs.length }, rest);
+      jobs.push(...part.jobs);
+      ({ next } = part);
     } while (next !== undefined && jobs.length < limit);
     return { jobs, next };
+  }
+
+  /** Makes one read. The member looks at up to 1,000 jobs, so the result can be empty although more jobs follow. */
+  async part(
+    selection: Pick<QueryForJobs<"jobs">, "state" | "after" | "limit">,
+    options: ReadOptions,
+  ): Promise<KvJobPage> {
+    const query = { type: "jobs", queue: this.#queue, ...selection } as const;
+    const { jobs, next, time } = (await this.#leases.calls.ask(query, options)).answer;
+    return { jobs: jobs.map((job) => this.#infoOf(job, time)), next };
   }
 
   async result(id: string, options: CallOptions): Promise<unknown> {

@@ -113,19 +113,26 @@ export class Schedules {
     return OK;
   }
 
-  /** Returns schedules in order of their names. */
+  /** Returns schedules in order of their names, or a single one with its data. */
   async list({
     after,
     limit,
+    name,
   }: QueryForJobs<"schedules">): Promise<AnswerTo<QueryForJobs<"schedules">>> {
+    const type = "schedules";
+    if (name !== undefined) {
+      const found = this.#table.get(name);
+      return found
+        ? { type, schedules: [statusOf(found)], data: found.data }
+        : { type, schedules: [] };
+    }
     const schedules: ScheduleStatus[] = [];
     const start = after === undefined ? undefined : `${after}\0`;
     for await (const [, schedule] of this.#table.range({ start })) {
       if (schedules.length === limit) break;
-      const { data: _, revision: __, highest: ___, since: ____, ...status } = schedule;
-      schedules.push(status);
+      schedules.push(statusOf(schedule));
     }
-    return { type: "schedules", schedules };
+    return { type, schedules };
   }
 
   #carryOut(
@@ -167,6 +174,11 @@ export class Schedules {
   #isSkipped({ name, overlap, queue, last }: Schedule): boolean {
     return overlap === "skip" && last !== undefined && this.#jobs.has(queue, jobIdOf(name, last));
   }
+}
+
+function statusOf(schedule: Schedule): ScheduleStatus {
+  const { data: _, revision: __, highest: ___, since: ____, ...status } = schedule;
+  return status;
 }
 
 type Skips = Pick<Schedule, "skipped" | "lastSkipped" | "isQueueFull">;

@@ -1,7 +1,6 @@
 /** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists the schedules. */
 
 import type { Command } from "commander";
-import { fieldsOfJob } from "../../dashboard/jobs.ts";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
 import { connect, valueToJson } from "../../../index.ts";
@@ -310,4 +309,31 @@ async function listSchedules(client: KvClient): Promise<Answer> {
 /** Returns a time such as "2030-01-01T00:00Z". Leaves out seconds that are 0. */
 function textOf(moment: Date | undefined): string | null {
   return moment === undefined ? null : moment.toISOString().replace(/(:00)?\.000Z/, "Z");
+}
+
+/** Returns the name and the text of each field that a job has. */
+function fieldsOfJob(job: KvJobInfo): readonly (readonly [name: string, text: string])[] {
+  const fields = {
+    State: job.state,
+    Data: textOfData(job.data),
+    Progress: textOfData(job.progress),
+    Result: job.resultProblem === undefined ? textOfData(job.result) : `none: ${job.resultProblem}`,
+    Error: job.error,
+    Stack: job.stack,
+    Failures: job.failures.map(({ at, error }) => `${at.toJSON()} ${visible(error)}`).join("\n"),
+    Attempts: String(job.attempts),
+    Key: job.key,
+    Group: job.group,
+    Priority: job.priority === "normal" ? undefined : job.priority,
+    Process: job.host === undefined ? undefined : holderOf(job.host, job.process),
+    Added: job.addedAt?.toJSON(),
+    Due: job.dueAt?.toJSON(),
+    Started: job.startedAt?.toJSON(),
+    Ended: job.endedAt?.toJSON(),
+  };
+  return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
+}
+
+function textOfData(value: unknown): string | undefined {
+  return value === undefined ? undefined : valueToJson(value as KvValue);
 }

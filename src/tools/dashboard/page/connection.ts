@@ -1,82 +1,126 @@
-/** The connection to the dashboard: the state arrives as events, and everything else is a request. */
+/** The requests of the page, and the two lines that report on them: the state of the connection, and the outcome of the last change. */
 
-import type { DashboardState } from "../state.ts";
+import type { Answers, Change, Outcome, PageSettings } from "../api.ts";
+import { find, setText } from "./dom.ts";
 
-/** Time without an event after which the connection is opened again. An event arrives every half a second. */
-const SILENT_AFTER_MS = 3000;
+export type Fields = Readonly<Record<string, string | undefined>>;
 
-const RETRY_MS = 1000;
+export const settings = JSON.parse(
+  decodeURIComponent(document.body.dataset["settings"] ?? ""),
+) as PageSettings;
 
-/**
- * Calls `onState` with each new state, and `onLost` when the connection is lost. It is opened again by itself. While the page is hidden,
- * there is no connection, because browsers open only six to one server.
- */
-export function follow(onState: (state: DashboardState) => void, onLost: () => void): void {
-  let state: DashboardState | undefined;
-  let source: EventSource | undefined;
-  let timer = 0;
-  const close = (): void => {
-    source?.close();
-    state = undefined;
-    clearTimeout(timer);
-  };
-  const openAfter = (delayMs: number): void => {
-    clearTimeout(timer);
-    timer = setTimeout(() => {
-      onLost();
-      open();
-    }, delayMs);
-  };
-  function open(): void {
-    close();
-    source = new EventSource("events");
-    source.addEventListener("message", ({ data }: MessageEvent<string>) => {
-      state = merged(state, JSON.parse(data) as DashboardEvent);
-      openAfter(SILENT_AFTER_MS);
-      onState(state);
-    });
-    source.addEventListener("error", () => {
-      close();
-      onLost();
-      openAfter(RETRY_MS);
-    });
-    openAfter(SILENT_AFTER_MS);
-  }
-  document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
-  if (!document.hidden) open();
+const TIMEOUT_MS = 20_000;
+
+/** A pause is at least this many times as long as the request before it, so that an open page does not keep the cluster busy. */
+const PAUSE_FACTOR = 10;
+const MAX_PAUSE_MS = 15_000;
+
+/** Time for which the page shows that a change has succeeded. A problem stays until the user closes it. */
+const SUCCESS_MS = 6000;
+
+const changes = new EventTarget();
+let messageTimer = 0;
+
+/** Returns the answer to a question, or throws an error with the reason why there is none. */
+export async function ask<Name extends keyof Answers>(
+  name: Name,
+  fields: Fields,
+  signal: AbortSignal,
+  timeoutMs = TIMEOUT_MS,
+): Promise<Answers[Name]> {
+  const options = { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) };
+  const answer = await send(queryOf({ ask: name, ...fields }), options, "");
+  return answer as Answers[Name];
 }
 
-type DashboardEvent = Partial<DashboardState> & Pick<DashboardState, "now">;
-
-/** Adds the changed fields of an event to the state before it. The first event has all fields. */
-function merged(before: DashboardState | undefined, event: DashboardEvent): DashboardState {
-  if (before === undefined) return event as DashboardState;
-  const newest = event.load ?? [];
-  const begin = event.now - before.timelineMs;
-  const load = [...before.load, ...newest].filter(({ at }) => at >= begin);
-  return { ...before, ...event, load };
-}
-
-/** Returns the answer to a GET request, or throws an error with the reason why there is none. */
-export async function get<Answer>(path: string, query: Record<string, string>): Promise<Answer> {
-  return (await ask(`${path}?${new URLSearchParams(query).toString()}`)) as Answer;
-}
-
-/** Sends a change. Returns the reason why it was refused, or `undefined`. */
-export async function post(path: string, body: unknown): Promise<string | undefined> {
+/** Sends a change, and shows its outcome. Returns whether it has succeeded. */
+export async function change(name: Change, fields: Fields): Promise<boolean> {
   try {
-    const answer = await ask(path, { method: "POST", body: JSON.stringify(body) });
-    return (answer as { readonly problem?: string }).problem;
+    const options = { method: "POST", body: JSON.stringify(fields) };
+    const doubt = " The change may have been applied.";
+    showMessage("good", ((await send(`do=${name}`, options, doubt)) as Outcome).text);
+    return true;
   } catch (error) {
-    return error instanceof Error ? error.message : String(error);
+    showMessage("bad", textOf(error));
+    return false;
+  } finally {
+    changes.dispatchEvent(new Event("change"));
   }
 }
 
-async function ask(path: string, options?: RequestInit): Promise<unknown> {
-  const response = await fetch(path, options).catch(() => {
-    throw new Error("the dashboard does not answer");
-  });
-  const answer: unknown = await response.json();
-  if (response.ok) return answer;
-  throw new Error((answer as { readonly problem: string }).problem);
+/** Calls `read` now, after each pause and after each change, until the result is called. A hidden page reads nothing. */
+export function repeat(pauseMs: number, read: (signal: AbortSignal) => Promise<void>): () => void {
+  let current = new AbortController();
+  let timer = 0;
+  const cancel = (): void => {
+    current.abort();
+    clearTimeout(timer);
+  };
+  const run = (): void => {
+    cancel();
+    if (document.hidden) return;
+    const { signal } = (current = new AbortController());
+    const startedAt = performance.now();
+    void read(signal).finally(() => {
+      if (signal.aborted || pauseMs === Infinity) return;
+      const isLost = document.body.className === "lost";
+      const restMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - startedAt));
+      // The state of the cluster costs the members nothing, and must stay current.
+      timer = setTimeout(run, isLost || pauseMs < 1000 ? pauseMs : Math.max(pauseMs, restMs));
+    });
+  };
+  changes.addEventListener("change", run);
+  document.addEventListener("visibilitychange", run);
+  run();
+  return () => {
+    cancel();
+    changes.removeEventListener("change", run);
+    document.removeEventListener("visibilitychange", run);
+  };
 }
+
+export function queryOf(fields: Fields): string {
+  const given = Object.entries(fields).filter(([, value]) => value !== undefined);
+  return new URLSearchParams(given as string[][]).toString();
+}
+
+export function textOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** `doubt` is added to the error if the dashboard may have got the request. */
+async function send(query: string, options: RequestInit, doubt: string): Promise<unknown> {
+  const response = await fetch(`?${query}`, { ...options, redirect: "manual" }).catch(() => {});
+  const answer: unknown = await response?.json().catch(() => {});
+  if (options.signal?.reason?.name === "AbortError") throw options.signal.reason;
+  const { text } = (answer ?? {}) as Partial<Outcome>;
+  if (response !== undefined && (response.ok ? answer !== undefined : typeof text === "string")) {
+    showConnection("live", settings.allowsChanges ? "Live" : "Live, read-only");
+    if (response.ok) return answer;
+    throw new Error(text);
+  }
+  // The answer is from a proxy or from the login of the service. A redirect has the status 0.
+  const status = response?.status;
+  if (status === 0 || status === 401 || status === 403) {
+    showConnection("lost", "Access is refused. Log in again, or open the newest link.");
+    throw new Error("Access is refused. Reload the page to log in again.");
+  }
+  showConnection("lost", "Not connected, trying again.");
+  throw new Error(`The dashboard does not answer${status ? ` (status ${status})` : ""}.${doubt}`);
+}
+
+function showConnection(type: "live" | "lost", text: string): void {
+  document.body.className = type;
+  setText(find("#connection"), text);
+}
+
+function showMessage(type: "good" | "bad", text: string): void {
+  const message = find("#message");
+  clearTimeout(messageTimer);
+  message.className = type;
+  message.hidden = text === "";
+  setText(find("#message p"), text);
+  if (type === "good") messageTimer = setTimeout(() => (message.hidden = true), SUCCESS_MS);
+}
+
+find("#message button").addEventListener("click", () => (find("#message").hidden = true));

@@ -1,7 +1,7 @@
 /** The members: each row shows the present state of a member and its last minutes. */
 
 import type { Control, DashboardState, Member, Span } from "../state.ts";
-import { post } from "./connection.ts";
+import { change } from "./connection.ts";
 import { button, count, find, make, Rows, setText, size, timeOfDay } from "./dom.ts";
 import type { Row } from "./dom.ts";
 
@@ -124,7 +124,7 @@ function createRow({ member: { id } }: Shown): Row<Shown> {
 
 function createButton(id: string): (action: Action) => Row<Action> {
   return ([word, action]) => {
-    const element = button(word, () => void post("member", { id, action }).then(showMessage));
+    const element = button(word, () => void change("member", { id, action }));
     element.setAttribute("aria-label", `${word} ${id}`);
     return { element };
   };
@@ -167,13 +167,4 @@ function createSpan({ span: { from, state, term } }: ShownSpan): Row<ShownSpan> 
       element.title = `${what}, ${timeOfDay(now - from)} to ${end}`;
     },
   };
-}
-
-// The line that says why an action has failed.
-
-/** Shows a problem. With `undefined`, hides the message. */
-function showMessage(problem: string | undefined): void {
-  const place = find("#message");
-  setText(place, problem ?? "");
-  place.hidden = problem === undefined;
 }

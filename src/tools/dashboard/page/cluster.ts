@@ -1,20 +1,37 @@
-/** Shows each new state of the cluster. */
+/** The view of the cluster. Its elements are in `index.html`. */
 
 import type { DashboardState } from "../state.ts";
-import { follow } from "./connection.ts";
+import { ask, repeat } from "./connection.ts";
 import { find, findAs, setText } from "./dom.ts";
-import { showKeys } from "./keys.ts";
 import { showLoad } from "./load.ts";
 import { showLocks } from "./locks.ts";
 import { showMembers } from "./members.ts";
-import { showQueues } from "./queues.ts";
 import { showNotes, showSummary } from "./summary.ts";
 import { showTwoPhase } from "./two-phase.ts";
 
-const connection = find("#connection");
+const INTERVAL_MS = 500;
+
+/** The server has the state in its memory. Only the first answer waits for members, for two or three seconds. */
+const TIMEOUT_MS = 5000;
+
 const period = findAs(HTMLSelectElement, "#period");
 
 let latest: DashboardState | undefined;
+
+/** Shows each new state, until the result is called. */
+export function followCluster(): () => void {
+  find("#cluster").hidden = latest === undefined;
+  const stop = repeat(INTERVAL_MS, async (signal) => {
+    const state = await ask("state", {}, signal, TIMEOUT_MS).catch(() => undefined);
+    if (signal.aborted) return;
+    find("#cluster").classList.toggle("stale", state === undefined);
+    if (state !== undefined) show(state);
+  });
+  return () => {
+    stop();
+    find("#cluster").hidden = true;
+  };
+}
 
 function show(state: DashboardState): void {
   // The first state selects the period: on a local cluster, the user wants to see each election.
@@ -22,6 +39,7 @@ function show(state: DashboardState): void {
   if (latest === undefined) period.value = isLocal ? "1" : "5";
   latest = state;
   const shown = { ...state, timelineMs: Number(period.value) * 60_000 };
+  find("#cluster").hidden = false;
   showSummary(shown);
   showMembers(shown);
   showLoad(shown);
@@ -29,33 +47,18 @@ function show(state: DashboardState): void {
   showNotes(shown);
 }
 
-/** Shows the content of the key-value store, or only the name of another state machine. */
+/** Shows the parts of the key-value store, or only the name of another state machine. */
 function showStateMachine(state: DashboardState): void {
   const { name, isStore = false } = state.stateMachine ?? {};
-  setText(find("#state-machine"), isStore || name === undefined ? "" : `State machine: ${name}`);
-  for (const section of ["#keys", "#locks", "#queues"]) find(section).hidden = !isStore;
+  const isOther = !isStore && name !== undefined;
+  setText(find("#state-machine"), isOther ? `State machine: ${name}` : "");
+  find("header nav").hidden = isOther;
+  find("#locks").hidden = !isStore;
   if (!isStore) return;
-  showKeys(state);
   showLocks(state);
-  showQueues(state);
   showTwoPhase(state);
 }
 
 period.addEventListener("change", () => {
   if (latest !== undefined) show(latest);
 });
-
-follow(
-  (state) => {
-    document.body.className = "live";
-    setText(connection, state.allowsChanges ? "Live" : "Live, read-only");
-    show(state);
-  },
-  () => {
-    document.body.className = "lost";
-    setText(
-      connection,
-      "Not connected, trying again. If quorate was restarted, open the link that it has printed.",
-    );
-  },
-);

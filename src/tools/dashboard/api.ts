@@ -1,0 +1,157 @@
+/**
+ * The requests of the page and their answers. A question is `GET ?ask=NAME` with its fields in the query, and a change is `POST ?do=NAME` with
+ * its fields as JSON. All fields are texts, and all moments are in milliseconds since 1970. The page is compiled for browsers, so this file
+ * must not import the rest of the package.
+ */
+
+import type { DashboardState } from "./state.ts";
+
+/** The views of the page. */
+export const VIEWS = ["cluster", "queues", "schedules", "tables"] as const;
+
+/** A view of the page. */
+export type View = (typeof VIEWS)[number];
+
+/** The settings of the page, which are a part of its HTML. */
+export interface PageSettings {
+  readonly allowsChanges: boolean;
+  /** The page opens with the first one. */
+  readonly views: readonly View[];
+}
+
+/** The answer to each question. */
+export interface Answers {
+  readonly state: DashboardState;
+  readonly queues: Page<Queue>;
+  /** `queue` is missing if the queue does not exist. */
+  readonly jobs: Page<JobLine> & { readonly queue: Queue | undefined };
+  readonly job: { readonly job: Job | undefined };
+  readonly schedules: Page<Schedule>;
+  readonly tables: TableList;
+  readonly rows: Page<Row> & { readonly columns: readonly string[]; readonly moreColumns: number };
+  readonly key: { readonly found: ShownKey | undefined };
+}
+
+/** The names of the changes. */
+export type Change =
+  | "member"
+  | "pause"
+  | "resume"
+  | "retry-dead"
+  | "delete-dead"
+  | "add-job"
+  | "retry-job"
+  | "cancel-job"
+  | "delete-job"
+  | "run-schedule"
+  | "save-key"
+  | "delete-key";
+
+/** The answer to a change, and to each request that fails. */
+export interface Outcome {
+  readonly text: string;
+}
+
+/** A page of a list. A search can stop before its page is full. */
+export interface Page<Item> {
+  readonly items: readonly Item[];
+  /** The field `after` for the next page. `undefined` at the end of the list. */
+  readonly next: string | undefined;
+}
+
+/** Number of items in a full page. */
+export const PAGE_SIZE = 50;
+
+/** The fields mean the same as in `KvListedQueue`. */
+export interface Queue {
+  readonly name: string;
+  readonly isPaused: boolean;
+  readonly waiting: number;
+  readonly delayed: number;
+  readonly running: number;
+  readonly dead: number;
+  readonly finished: number;
+  readonly workers: number;
+  readonly maxAttempts: number;
+  readonly maxRunning: number;
+  readonly maxWaiting: number;
+  readonly maxTotalDeadLetters: number;
+  readonly stoppedGroups: number;
+  readonly rateLimit?: { readonly max: number; readonly perMs: number } | undefined;
+}
+
+/** A job in a list. Long texts are cut. */
+export interface JobLine {
+  readonly id: string;
+  readonly state: string;
+  /** When the job has got its state, or becomes due. */
+  readonly at: number;
+  readonly attempts: number;
+  readonly data: string;
+  readonly error: string | undefined;
+  /** Whether this is a dead letter, and a later job had its id. */
+  readonly isSuperseded: boolean;
+}
+
+/** The fields mean the same as in `KvJobInfo`. `data`, `progress` and `result` are texts of `valueToJson`. */
+export interface Job {
+  readonly state: string;
+  readonly data: string;
+  readonly progress: string | undefined;
+  readonly result: string | undefined;
+  readonly resultProblem: string | undefined;
+  readonly error: string | undefined;
+  readonly stack: string | undefined;
+  readonly attempts: number;
+  readonly failures: readonly { readonly at: number; readonly error: string }[];
+  readonly key: string | undefined;
+  readonly group: string | undefined;
+  readonly priority: string;
+  readonly process: string | undefined;
+  readonly times: Readonly<Record<"Added" | "Due" | "Started" | "Ended", number | undefined>>;
+}
+
+/** The fields mean the same as in `KvListedSchedule`. */
+export interface Schedule {
+  readonly name: string;
+  readonly queue: string;
+  readonly cron?: string | undefined;
+  readonly everyMs?: number | undefined;
+  readonly timeZone: string;
+  readonly last: number | undefined;
+  readonly next: number | undefined;
+  readonly skipped: number;
+  readonly lastSkipped:
+    { readonly at: number; readonly reason: "overlap" | "late" | "full" } | undefined;
+  readonly isQueueFull: boolean;
+}
+
+export interface TableList {
+  /** The first parts of the keys. A machine has `tables`, and a plain table has none. */
+  readonly groups: readonly { readonly name: string; readonly tables: readonly string[] }[];
+  /** Whether the search has left out some keys. */
+  readonly isPartial: boolean;
+}
+
+/** The beginning of a value, in one line. */
+export interface Cell {
+  readonly type: "text" | "number" | "word" | "date" | "bytes" | "nested";
+  readonly text: string;
+}
+
+export interface Row {
+  readonly key: string;
+  /** The value, unless its fields are in `cells`. */
+  readonly value: Cell | undefined;
+  /** One for each column. `null` if the value lacks this field. */
+  readonly cells: readonly (Cell | null)[];
+  readonly expiresInMs: number | undefined;
+}
+
+export interface ShownKey {
+  /** The whole value, as a text of `valueToJson`. */
+  readonly json: string;
+  /** Log index of the last write. */
+  readonly index: number;
+  readonly expiresInMs: number | undefined;
+}

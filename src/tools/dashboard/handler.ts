@@ -1,0 +1,215 @@
+/**
+ * The request handler of the page. The page, its files and its requests have the same path and differ only in the query. So the handler need not
+ * know its path, and a trailing slash or a proxy that rewrites paths makes no difference.
+ */
+
+import { readdirSync, readFileSync } from "node:fs";
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
+import { extname } from "node:path";
+import type { KvClient } from "../../index.ts";
+import { RaftError } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/index.ts";
+import type { Timer } from "../../raft/index.ts";
+import { checkOptions, must, trueOrFalse } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import { partsOf } from "../../store/client/client.ts";
+import { readBody } from "../../store/util/web.ts";
+import { VIEWS } from "./api.ts";
+import type { PageSettings } from "./api.ts";
+import { Collector } from "./collector.ts";
+import { answerChange, answerQuestion, refusal } from "./requests.ts";
+import type { Answer, Context } from "./requests.ts";
+import { TIMELINE_MS } from "./timeline.ts";
+
+/** Options for `dashboardHandler`. */
+export interface DashboardOptions {
+  /** Whether the page may change jobs, queues and keys. Default `false`. */
+  readonly allowChanges?: boolean | undefined;
+  /** The views of the page, in this order. The handler refuses the requests of the others. Default: all four, beginning with `"queues"`. */
+  readonly views?: readonly ("queues" | "schedules" | "tables" | "cluster")[] | undefined;
+  /** The origin of the page in the browser, such as `"http://admin.internal:8080"`. It is only needed without HTTPS, behind a proxy that changes `Host`. */
+  readonly origin?: string | undefined;
+}
+
+/** A request handler for `node:http` and Express. With Fastify, pass `request.raw`, `reply.raw` and `request.body`. */
+export type DashboardHandler = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  body?: unknown,
+) => void;
+
+const rules: Rules<keyof DashboardOptions> = {
+  allowChanges: trueOrFalse,
+  views: must(
+    `a list with some of ${VIEWS.join(", ")}`,
+    (views) =>
+      Array.isArray(views) && views.length > 0 && views.every((view) => VIEWS.includes(view)),
+  ),
+  origin: must(
+    'an origin without a path, such as "http://admin.internal:8080"',
+    (text) => typeof text === "string" && URL.canParse(text) && new URL(text).origin === text,
+  ),
+};
+
+/**
+ * Returns a handler that serves the dashboard at any path; see docs/dashboard.md. **It has no login, so put it behind your own.** It refuses
+ * the requests of other web sites. It does nothing until a page is opened, and ends with the client.
+ *
+ * ```ts
+ * app.use("/admin/quorate", requireLogin, dashboardHandler(db, { allowChanges: true }));
+ * ```
+ *
+ * Throws `RAFT_INVALID_OPTION`, and `RAFT_UNSUPPORTED` if a bundler has separated the code from the files of the page.
+ */
+export function dashboardHandler(
+  client: KvClient,
+  options: DashboardOptions = {},
+): DashboardHandler {
+  checkOptions(options, rules);
+  const { allowChanges = false, views = ["queues", "schedules", "tables", "cluster"] } = options;
+  const context = { client, allowsChanges: allowChanges, views: [...new Set(views)] };
+  return pageHandler({ ...context, state: stateOnDemand(client) }, options.origin);
+}
+
+/** Asks the members only from the first request for the state until some minutes after the last one. */
+function stateOnDemand(client: KvClient): Context["state"] {
+  const { closing, settings } = partsOf(client).calls;
+  let collector: Collector | undefined;
+  let timer: Timer | undefined;
+  const stop = (): void => {
+    closing.removeEventListener("abort", stop);
+    timer?.cancel();
+    void collector?.close();
+    collector = undefined;
+  };
+  return async () => {
+    if (closing.aborted) return undefined;
+    closing.addEventListener("abort", stop);
+    collector ??= new Collector(client);
+    timer?.cancel();
+    timer = settings.clock.setTimer(TIMELINE_MS, stop);
+    return await collector.state();
+  };
+}
+
+/** Maximum number of requests in progress. They share the client with the service. */
+const MAX_REQUESTS = 32;
+
+const FOREIGN =
+  "Requests of other web sites are refused. If a proxy changes the header Host, set the option origin of dashboardHandler.";
+
+export function pageHandler(context: Context, origin?: string): DashboardHandler {
+  const files = pageFiles(context);
+  let requests = 0;
+
+  async function answer(
+    request: IncomingMessage,
+    query: URLSearchParams,
+    body: unknown,
+  ): Promise<Answer> {
+    if (isForeign(request, origin)) return refusal(403, FOREIGN);
+    if (requests === MAX_REQUESTS) return refusal(429, "The dashboard is busy. Try again.");
+    requests += 1;
+    try {
+      if (request.method === "GET") return await answerQuestion(context, query);
+      if (request.method !== "POST") return refusal(405, "Use GET or POST.");
+      return await answerChange(context, query.get("do") ?? "", () => bodyOf(request, body));
+    } finally {
+      requests -= 1;
+    }
+  }
+
+  return (request, response, body) => {
+    const query = new URLSearchParams(/\?.*/.exec(request.url ?? "")?.[0]);
+    // The files contain no data, so a link on another site may open the page.
+    const isFile = (request.method === "GET" || request.method === "HEAD") && !query.has("ask");
+    const file = isFile ? files.get(query.get("file") ?? "index.html") : undefined;
+    if (file !== undefined) return send(response, 200, file.type, file.text);
+    answer(request, query, body)
+      .then(({ status, json }) => send(response, status, "application/json", JSON.stringify(json)))
+      .catch(() => response.destroy());
+  };
+}
+
+/**
+ * Returns whether a page of another origin has sent the request. Pages cannot forge these headers. Browsers send `Sec-Fetch-Site` only with
+ * HTTPS or to this machine. They send `Origin` with each POST, and with each GET whose answer another origin could read.
+ */
+function isForeign({ headers }: IncomingMessage, own: string | undefined): boolean {
+  const { "sec-fetch-site": site, origin, host } = headers;
+  if (site !== undefined) return site !== "same-origin" && site !== "none";
+  return ![undefined, own, `http://${host}`, `https://${host}`].includes(origin);
+}
+
+/**
+ * Returns the JSON of a request. The page sends it as `text/plain`, which Fastify accepts, and which the usual parsers of Express leave alone.
+ * `given` is the third argument of the handler, which is a function in Express.
+ */
+async function bodyOf(request: IncomingMessage, given: unknown): Promise<unknown> {
+  const { body: parsed } = request as { readonly body?: unknown };
+  const taken = typeof given === "function" ? parsed : (given ?? parsed);
+  const body = request.readableEnded ? taken : await readBody(request, systemClock);
+  if (body === undefined) {
+    const text = "the service has read the body: pass it to the handler as the third argument";
+    throw new RaftError("RAFT_UNSUPPORTED", text);
+  }
+  return typeof body === "string" || Buffer.isBuffer(body) ? JSON.parse(body.toString()) : body;
+}
+
+const TYPES: Readonly<Record<string, string>> = {
+  ".html": "text/html",
+  ".css": "text/css",
+  ".js": "text/javascript",
+};
+
+/** Returns the files of the page by their name. They are read once, so that a later build does not mix with them. */
+function pageFiles({
+  allowsChanges,
+  views,
+}: PageSettings): ReadonlyMap<string, { readonly type: string; readonly text: string }> {
+  const files = new Map<string, { readonly type: string; readonly text: string }>();
+  const settings = encodeURIComponent(JSON.stringify({ allowsChanges, views }));
+  try {
+    const folder = new URL("page/", import.meta.url);
+    for (const name of readdirSync(folder)) {
+      const type = TYPES[extname(name)];
+      if (type === undefined) continue;
+      const text = readFileSync(new URL(name, folder), "utf8").replace("{{settings}}", settings);
+      files.set(name, { type, text });
+    }
+  } catch (cause) {
+    const text = "the files of the dashboard are missing: leave quorate out of your bundle";
+    throw new RaftError("RAFT_UNSUPPORTED", text, { cause });
+  }
+  return files;
+}
+
+/** The page loads nothing from elsewhere, and text can never become a part of it as HTML or as a script. */
+const POLICY = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "connect-src 'self'",
+  "img-src data:",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
+  "trusted-types 'none'",
+].join("; ");
+
+const HEADERS: OutgoingHttpHeaders = {
+  "Content-Security-Policy": POLICY,
+  "Cache-Control": "no-store",
+  "Cross-Origin-Opener-Policy": "same-origin",
+  "Cross-Origin-Resource-Policy": "same-origin",
+  "Referrer-Policy": "same-origin",
+  "X-Content-Type-Options": "nosniff",
+};
+
+export function send(response: ServerResponse, status: number, type: string, text: string): void {
+  // A service may have answered in the meantime, for example after a time limit of its own.
+  if (response.headersSent) return;
+  response.writeHead(status, { ...HEADERS, "Content-Type": `${type}; charset=utf-8` });
+  response.end(text);
+}

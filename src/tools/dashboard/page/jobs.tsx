@@ -1,0 +1,268 @@
+/** One queue with its jobs, and the panel that shows a job. */
+
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import type { Job, JobLine, Queue } from "../api.ts";
+import { settings } from "./connection.ts";
+import { count } from "./dom.ts";
+import { COUNTED, hindrancesOf, interval } from "./lists.tsx";
+import { Action, brief, capital, LinkedRow, linkWith, List, Panel, plural } from "./parts.tsx";
+import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";
+import { editable, Editor, Value } from "./value.tsx";
+
+const STATES = [...COUNTED, "done", "cancelled", "undone"] as const;
+
+/** The fields that a new job takes from another one. */
+type Template = Partial<Pick<Job, "data" | "key" | "group" | "priority">>;
+
+export function QueueView({ name }: { name: string }) {
+  const { state, search, job } = route().fields;
+  const list = usePages("jobs", { queue: name, state, search: search?.trim() });
+  const [template, setTemplate] = useState<Template>();
+  const queue = list.answer?.queue;
+  const head = ["Job", "State", "Time", "Attempts", "Data"].map((text) => <th>{text}</th>);
+  const kind = state === undefined ? "jobs" : state === "dead" ? "dead letters" : `${state} jobs`;
+  const none = search === undefined ? `There are no ${kind}.` : `No ${kind} contain this text.`;
+  return (
+    <>
+      <div class="bar title">
+        <h2>
+          <a href="#queues">Queues</a> / {brief(name)} {queue && <small>{factsOf(queue)}</small>}
+        </h2>
+        {queue && settings.allowsChanges && (
+          <button onClick={() => setTemplate({})}>Add job</button>
+        )}
+        {queue && (
+          <Action name={queue.isPaused ? "resume" : "pause"} fields={{ queue: name }}>
+            {queue.isPaused ? "Resume" : "Pause"}
+          </Action>
+        )}
+      </div>
+      {queue && hindrancesOf(queue).map(({ type, text }) => <p class={`notice ${type}`}>{text}</p>)}
+      <section class="flush">
+        <States queue={queue} selected={state} />
+        <div class="bar tools">
+          <Search label="Search by id, data or error" />
+          <span />
+          {queue && state === "dead" && search === undefined && <AllDeadLetters queue={queue} />}
+        </div>
+        <List
+          list={list}
+          class="cards jobs"
+          head={head}
+          empty={queue ? none : "There is no such queue."}
+        >
+          {list.answer?.items.map((line) => (
+            <JobRow key={line.isSuperseded ? line : line.id} line={line} isOpen={line.id === job} />
+          ))}
+        </List>
+      </section>
+      {template !== undefined ? (
+        <NewJob queue={name} template={template} onClose={() => setTemplate(undefined)} />
+      ) : (
+        job !== undefined && <JobPanel key={job} queue={name} id={job} onCopy={setTemplate} />
+      )}
+    </>
+  );
+}
+
+function factsOf({ workers, maxAttempts, maxRunning, rateLimit }: Queue): string {
+  const rate = rateLimit ? ` and ${count(rateLimit.max)} per ${interval(rateLimit.perMs)}` : "";
+  const limits = `up to ${plural(maxRunning, "job")} at a time${rate}`;
+  return `${plural(workers, "worker")}, ${limits}, ${plural(maxAttempts, "attempt")} each`;
+}
+
+function States({ queue, selected }: { queue: Queue | undefined; selected: string | undefined }) {
+  return (
+    <nav class="tabs" aria-label="State of the jobs">
+      {[undefined, ...STATES].map((state) => {
+        const counted = COUNTED.find((each) => each === state);
+        const number = counted && queue?.[counted];
+        return (
+          <a
+            href={linkWith({ state, job: undefined })}
+            aria-current={state === selected || undefined}
+          >
+            {capital(state ?? "all")}{" "}
+            {number !== undefined && <b class={number > 0 ? state : "zero"}>{count(number)}</b>}
+          </a>
+        );
+      })}
+    </nav>
+  );
+}
+
+function AllDeadLetters({ queue: { name, dead } }: { queue: Queue }) {
+  if (dead === 0) return null;
+  const letters = `${plural(dead, "dead letter")} of ${brief(name)}`;
+  const retry = "Each runs again with a new number of attempts, unless a newer job had its id.";
+  const deletion = "They never run again, and their data is lost. This cannot be undone.";
+  return (
+    <>
+      <Action name="retry-dead" fields={{ queue: name }} confirm={[`Retry ${letters}?`, retry]}>
+        Retry all
+      </Action>
+      <Action
+        name="delete-dead"
+        fields={{ queue: name }}
+        class="danger"
+        confirm={[`Delete ${letters}?`, deletion]}
+      >
+        Delete all
+      </Action>
+    </>
+  );
+}
+
+function JobRow({ line, isOpen }: { line: JobLine; isOpen: boolean }) {
+  const { id, state, error } = line;
+  return (
+    <LinkedRow isOpen={isOpen}>
+      <td class="first">
+        <a href={linkWith({ job: id })}>{brief(id, 48)}</a>
+        {line.isSuperseded && <small>A newer job had this id.</small>}
+      </td>
+      <td>
+        <span class={`badge ${state}`}>{state}</span>
+      </td>
+      <td>
+        <Time at={line.at} />
+      </td>
+      <td class={line.attempts === 0 ? "attempts zero" : "attempts"}>{line.attempts}</td>
+      <td class="wide">
+        <code>{visible(line.data)}</code>
+        {error !== undefined && <small class="error">{visible(error)}</small>}
+      </td>
+    </LinkedRow>
+  );
+}
+
+function JobPanel(props: { queue: string; id: string; onCopy: (job: Template) => void }) {
+  const { queue, id } = props;
+  const { answer, problem } = useAnswer("job", { queue, id });
+  const job = answer?.job;
+  return (
+    <Panel title={id} onClose={() => location.assign(linkWith({ job: undefined }))}>
+      <Problem text={problem} />
+      {answer && !job && <p class="nothing">The queue does not have this job, or not any more.</p>}
+      {job && (
+        <>
+          <div class="bar actions-of">
+            <span>
+              <span class={`badge ${job.state}`}>{job.state}</span>
+            </span>
+            <JobActions key={job.state} queue={queue} id={id} state={job.state} />
+            {settings.allowsChanges && (
+              <button onClick={() => props.onCopy(job)}>Copy as new</button>
+            )}
+          </div>
+          <JobFacts job={job} />
+          <JobValues job={job} />
+        </>
+      )}
+    </Panel>
+  );
+}
+
+function JobActions(fields: { queue: string; id: string; state: string }) {
+  const { id, state } = fields;
+  const cancel = "A running attempt is aborted, and the steps of a saga are undone.";
+  const deletion = "This deletes all jobs with this id. The steps of a saga are not undone.";
+  return (
+    <>
+      {(state === "dead" || state === "delayed") && (
+        <Action name="retry-job" fields={fields} class="main">
+          {state === "dead" ? "Retry" : "Run now"}
+        </Action>
+      )}
+      {["waiting", "delayed", "running"].includes(state) ? (
+        <Action
+          name="cancel-job"
+          fields={fields}
+          class="danger"
+          confirm={[`Cancel ${brief(id)}?`, cancel]}
+        >
+          Cancel job
+        </Action>
+      ) : (
+        <Action
+          name="delete-job"
+          fields={fields}
+          class="danger"
+          confirm={[`Delete ${brief(id)}?`, deletion]}
+        >
+          Delete
+        </Action>
+      )}
+    </>
+  );
+}
+
+function JobFacts({ job }: { job: Job }) {
+  const times = Object.entries(job.times).map(
+    ([name, at]) => [name, at === undefined ? undefined : <Time at={at} isExact />] as const,
+  );
+  const facts: readonly (readonly [string, ComponentChildren])[] = [
+    ["Attempts", job.attempts],
+    ...times,
+    ["Process", job.process && visible(job.process)],
+    ["Key", job.key && visible(job.key)],
+    ["Group", job.group && visible(job.group)],
+    ["Priority", job.priority === "normal" ? undefined : job.priority],
+  ];
+  return (
+    <dl>
+      {facts.map(([name, value]) => value !== undefined && [<dt>{name}</dt>, <dd>{value}</dd>])}
+    </dl>
+  );
+}
+
+function JobValues({ job }: { job: Job }) {
+  const { error, stack, failures, resultProblem } = job;
+  const values = Object.entries({ Data: job.data, Progress: job.progress, Result: job.result });
+  return (
+    <>
+      {error !== undefined && (
+        <>
+          <h3>{job.state === "dead" ? "Error" : "Last error"}</h3>
+          <p class="notice bad">{visible(error, "\n\t")}</p>
+          {stack !== undefined && (
+            <pre class="stack" tabIndex={0}>
+              {visible(stack, "\n\t")}
+            </pre>
+          )}
+        </>
+      )}
+      {values.map(([name, json]) => (
+        <div key={name}>{json !== undefined && [<h3>{name}</h3>, <Value json={json} />]}</div>
+      ))}
+      {resultProblem !== undefined && [<h3>Result</h3>, <p>Not kept: {visible(resultProblem)}</p>]}
+      {failures.length > 0 && <h3>Latest failed attempts</h3>}
+      <ol class="failures">
+        {failures.toReversed().map((failure) => (
+          <li>
+            <Time at={failure.at} isExact />
+            <p>{visible(failure.error)}</p>
+          </li>
+        ))}
+      </ol>
+    </>
+  );
+}
+
+function NewJob(props: { queue: string; template: Template; onClose: () => void }) {
+  const { data: json = "{}", key, group, priority } = props.template;
+  const [data, setData] = useState(() => editable(json));
+  const fields = { queue: props.queue, data, key, group, priority };
+  return (
+    <Panel title="New job" onClose={props.onClose}>
+      <Editor label="Data as JSON" text={data} onText={setData} />
+      <div class="bar more">
+        <span>The job gets a new id. The page does not check the data against a schema.</span>
+        <Action name="add-job" fields={fields} class="main" onDone={props.onClose}>
+          Add
+        </Action>
+      </div>
+    </Panel>
+  );
+}

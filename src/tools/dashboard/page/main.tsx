@@ -1,0 +1,40 @@
+/** Shows the view that the fragment of the URL names, such as `#queues?queue=mail&state=dead`. */
+
+import { render } from "preact";
+import { useEffect } from "preact/hooks";
+import type { View } from "../api.ts";
+import { followCluster } from "./cluster.ts";
+import { settings } from "./connection.ts";
+import { find } from "./dom.ts";
+import { QueueView } from "./jobs.tsx";
+import { Queues, Schedules } from "./lists.tsx";
+import { capital, route } from "./parts.tsx";
+import { Tables } from "./tables.tsx";
+
+function Cluster() {
+  useEffect(followCluster, []);
+  return null;
+}
+
+function contentOf(view: View) {
+  const { queue } = route().fields;
+  if (view === "cluster") return <Cluster />;
+  if (view === "schedules") return <Schedules />;
+  if (view === "tables") return <Tables />;
+  return queue === undefined ? <Queues /> : <QueueView key={queue} name={queue} />;
+}
+
+function show(): void {
+  const { view, fields } = route();
+  const tabs = settings.views.map((name) => (
+    <a href={`#${name}`} aria-current={name === view ? "page" : undefined}>
+      {capital(name)}
+    </a>
+  ));
+  document.title = `${fields["queue"] ?? capital(view)} – quorate`;
+  render(tabs, find("header nav"));
+  render(contentOf(view), find("#view"));
+}
+
+addEventListener("hashchange", show);
+show();

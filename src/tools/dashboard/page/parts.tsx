@@ -1,0 +1,300 @@
+/** The parts that all lists share: the route, answers that stay current, pages, the search field, buttons for changes, and the side panel. */
+
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { PAGE_SIZE } from "../api.ts";
+import type { Answers, Change, Page, View } from "../api.ts";
+import { ask, change, queryOf, repeat, settings, textOf } from "./connection.ts";
+import type { Fields } from "./connection.ts";
+import { count, duration } from "./dom.ts";
+
+/** Interval at which a list is read. */
+const INTERVAL_MS = 2000;
+
+/** Time to wait for further input. */
+const TYPING_MS = 250;
+
+export function route(): { readonly view: View; readonly fields: Fields } {
+  const [, name, query] = /^#(\w*)\??(.*)/.exec(location.hash) ?? [];
+  const [first = "cluster"] = settings.views;
+  const view = settings.views.find((each) => each === name) ?? first;
+  return { view, fields: Object.fromEntries(new URLSearchParams(query)) };
+}
+
+export function linkTo(view: View, fields: Fields): string {
+  return `#${view}?${queryOf(fields)}`.replace(/\?$/, "");
+}
+
+/** Returns a link to the present view with some other fields. */
+export function linkWith(others: Fields): string {
+  const { view, fields } = route();
+  return linkTo(view, { ...fields, ...others });
+}
+
+interface Loaded<Answer> {
+  readonly answer?: Answer | undefined;
+  readonly problem?: string | undefined;
+  /** Whether `answer` still belongs to earlier fields. */
+  readonly isStale: boolean;
+}
+
+/** Asks a question again and again. The last answer stays while there is no newer one. */
+export function useAnswer<Name extends keyof Answers>(
+  name: Name,
+  fields: Fields,
+  intervalMs = INTERVAL_MS,
+): Loaded<Answers[Name]> {
+  const query = queryOf(fields);
+  const [last, setLast] = useState<{ answer?: Answers[Name]; query?: string; problem?: string }>(
+    {},
+  );
+  useEffect(
+    () =>
+      repeat(intervalMs, async (signal) => {
+        try {
+          const answer = await ask(name, fields, signal);
+          if (!signal.aborted) setLast({ answer, query });
+        } catch (error) {
+          if (!signal.aborted) setLast((before) => ({ ...before, problem: textOf(error) }));
+        }
+      }),
+    [query],
+  );
+  return { ...last, isStale: last.query !== query };
+}
+
+type ListName = "queues" | "jobs" | "schedules" | "rows";
+
+interface Paged<Answer> extends Loaded<Answer> {
+  /** The field `after` of each page up to the present one, without the first. */
+  readonly trail: readonly string[];
+  readonly turn: (trail: readonly string[]) => void;
+}
+
+/** Reads a page of a list. Other fields lead back to the first page. */
+export function usePages<Name extends ListName>(name: Name, fields: Fields): Paged<Answers[Name]> {
+  const query = queryOf(fields);
+  const [place, setPlace] = useState({ query, trail: [] as readonly string[] });
+  if (place.query !== query) setPlace({ query, trail: [] });
+  const trail = place.query === query ? place.trail : [];
+  const loaded = useAnswer(name, { ...fields, after: trail.at(-1) });
+  return { ...loaded, trail, turn: (next) => setPlace({ query, trail: next }) };
+}
+
+/** A table with its buttons for pages. `empty` is the text for a list without items. */
+export function List(props: {
+  list: Paged<Page<unknown>>;
+  head: ComponentChildren;
+  empty: ComponentChildren;
+  class: string;
+  children: ComponentChildren;
+}) {
+  const { answer, problem, isStale, trail, turn } = props.list;
+  const { items = [], next } = answer ?? {};
+  const top = useRef<HTMLDivElement>(null);
+  const pageButton = (text: string, to: readonly string[] | undefined) => (
+    <button
+      disabled={to === undefined}
+      onClick={() => {
+        if (to === undefined || (isStale && to.length > trail.length)) return;
+        turn(to);
+        if ((top.current?.getBoundingClientRect().top ?? 0) < 0) scrollTo(0, 0);
+      }}
+    >
+      {text}
+    </button>
+  );
+  const isCut = next !== undefined && items.length < PAGE_SIZE;
+  const none = trail.length > 0 ? "There is nothing more." : props.empty;
+  return (
+    <div ref={top} aria-busy={isStale}>
+      <Problem text={problem} />
+      <div class={isStale || problem !== undefined ? "scroll stale" : "scroll"}>
+        <table class={props.class} hidden={items.length === 0}>
+          <thead>
+            <tr>{props.head}</tr>
+          </thead>
+          <tbody>{props.children}</tbody>
+        </table>
+        {items.length === 0 && !isCut && (answer ?? problem === undefined) && (
+          <p class="nothing">{answer === undefined ? "Loading…" : none}</p>
+        )}
+      </div>
+      {(trail.length > 0 || next !== undefined) && (
+        <nav class="bar pages" aria-label="Pages">
+          <span>
+            Page {count(trail.length + 1)}
+            {isCut && ". The list is too long to read at once: Next continues."}
+          </span>
+          {trail.length > 1 && pageButton("First", [])}
+          {pageButton("Previous", trail.length === 0 ? undefined : trail.slice(0, -1))}
+          {pageButton("Next", next === undefined ? undefined : [...trail, next])}
+        </nav>
+      )}
+    </div>
+  );
+}
+
+/** A row that follows its first link wherever it is clicked, unless the user selects text. */
+export function LinkedRow(props: { isOpen?: boolean; children: ComponentChildren }) {
+  return (
+    <tr
+      class={props.isOpen === true ? "linked open" : "linked"}
+      onClick={({ currentTarget, target }) => {
+        if ((target as Element).closest("a") !== null || String(getSelection()) !== "") return;
+        currentTarget.querySelector("a")?.focus({ preventScroll: true });
+        currentTarget.querySelector("a")?.click();
+      }}
+    >
+      {props.children}
+    </tr>
+  );
+}
+
+export function Problem({ text }: { text: string | undefined }) {
+  return text === undefined ? null : (
+    <p class="notice bad" role="alert">
+      {text}
+    </p>
+  );
+}
+
+/** A field whose text is the field `search` of the route. */
+export function Search({ label }: { label: string }) {
+  const { search = "" } = route().fields;
+  const [typed, setTyped] = useState(search);
+  useLayoutEffect(() => setTyped(search), [search]);
+  useEffect(() => {
+    if (typed === search) return undefined;
+    const apply = (): void => location.replace(linkWith({ search: typed || undefined }));
+    const timer = setTimeout(apply, TYPING_MS);
+    return () => clearTimeout(timer);
+  }, [typed]);
+  return (
+    <input
+      type="search"
+      placeholder={label}
+      aria-label={label}
+      maxLength={1024}
+      autocomplete="off"
+      spellcheck={false}
+      value={typed}
+      onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+    />
+  );
+}
+
+/** A button that sends a change. With `confirm`, it asks first. A read-only page leaves it out. */
+export function Action(props: {
+  name: Change;
+  fields: Fields;
+  class?: "main" | "danger";
+  confirm?: readonly [question: string, consequence: string];
+  onDone?: () => void;
+  children: string;
+}) {
+  const [phase, setPhase] = useState<"idle" | "asking" | "busy">("idle");
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => dialog.current?.showModal(), [phase]);
+  if (!settings.allowsChanges) return null;
+  const run = async (): Promise<void> => {
+    setPhase("busy");
+    if (await change(props.name, props.fields)) props.onDone?.();
+    setPhase("idle");
+  };
+  const start = (): void => {
+    if (phase !== "idle") return;
+    if (props.confirm === undefined) void run();
+    else setPhase("asking");
+  };
+  const onClose = (): void =>
+    dialog.current?.returnValue === "yes" ? void run() : setPhase("idle");
+  return (
+    <>
+      <button class={props.class} aria-disabled={phase === "busy"} onClick={start}>
+        {props.children}
+      </button>
+      {phase === "asking" && (
+        <dialog ref={dialog} aria-labelledby="question" onClose={onClose}>
+          <h2 id="question">{props.confirm?.[0]}</h2>
+          <p>{props.confirm?.[1]}</p>
+          <form method="dialog" class="bar">
+            <span />
+            <button autofocus>Back</button>
+            <button class={props.class === "danger" ? "main danger" : "main"} value="yes">
+              {props.children}
+            </button>
+          </form>
+        </dialog>
+      )}
+    </>
+  );
+}
+
+/** A panel at the side, which leaves the list usable. */
+export function Panel(props: { title: string; onClose: () => void; children: ComponentChildren }) {
+  const panel = useRef<HTMLElement>(null);
+  useLayoutEffect(() => {
+    const opener = document.activeElement as HTMLElement | null;
+    const onKey = ({ key, target }: KeyboardEvent): void => {
+      // Escape must not discard what the user has typed.
+      if (key === "Escape" && (target as Element).closest("dialog, textarea, input") === null)
+        props.onClose();
+    };
+    panel.current?.focus();
+    addEventListener("keydown", onKey);
+    return () => {
+      removeEventListener("keydown", onKey);
+      if (panel.current?.contains(document.activeElement)) opener?.focus({ preventScroll: true });
+    };
+  }, []);
+  return (
+    <aside ref={panel} class="panel" tabIndex={-1} aria-labelledby="panel-title">
+      <div class="bar top">
+        <h2 id="panel-title">{visible(props.title)}</h2>
+        <button onClick={props.onClose}>Close</button>
+      </div>
+      {props.children}
+    </aside>
+  );
+}
+
+/** A moment, as the distance from now. With `isExact`, also as a date in the time zone of the browser. */
+export function Time({ at, isExact = false }: { at: number | undefined; isExact?: boolean }) {
+  const date = new Date(at ?? NaN);
+  if (Number.isNaN(date.getTime())) return <span class="dim">–</span>;
+  const aheadMs = date.getTime() - Date.now();
+  const length = duration(Math.abs(aheadMs));
+  const distance =
+    Math.abs(aheadMs) < 1000 ? "now" : aheadMs > 0 ? `in ${length}` : `${length} ago`;
+  const exact = date.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+  return (
+    <time dateTime={date.toJSON()} title={`${exact}\n${date.toJSON()}`}>
+      {isExact ? exact : distance} {isExact && <small>{distance}</small>}
+    </time>
+  );
+}
+
+/** Replaces the characters that are invisible or would reverse the text around them by escapes, except those in `kept`. */
+export function visible(text: string, kept = ""): string {
+  return text.replaceAll(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}\u200B\uFEFF]/gu, (found) => {
+    if (kept.includes(found)) return found;
+    const code = found.charCodeAt(0).toString(16).padStart(4, "0");
+    return found < " " ? JSON.stringify(found).slice(1, -1) : `\\u${code}`;
+  });
+}
+
+/** Returns a name for a list. It leaves out the middle of a long one, because names often differ only at their end. */
+export function brief(name: string, max = 64): string {
+  const letters = Array.from(visible(name));
+  if (letters.length <= max) return letters.join("");
+  return `${letters.slice(0, max / 2).join("")}…${letters.slice(1 - max / 2).join("")}`;
+}
+
+export function capital(word: string): string {
+  return word.charAt(0).toUpperCase() + word.slice(1);
+}
+
+export function plural(number: number, noun: string): string {
+  return `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+}

@@ -1,0 +1,213 @@
+/** The machines and their tables, the rows of a table, and the panel that shows and edits a key. */
+
+import { useState } from "preact/hooks";
+import type { Answers, Cell, ShownKey } from "../api.ts";
+import { settings } from "./connection.ts";
+import { count, duration } from "./dom.ts";
+import { Action, brief, LinkedRow, linkTo, linkWith, List, Panel, plural } from "./parts.tsx";
+import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";
+import { editable, Editor, Value } from "./value.tsx";
+
+/** Interval at which the names of the tables are read, which needs many reads. */
+const NAMES_INTERVAL_MS = 30_000;
+
+/** Maximum length of a value that the page edits. A larger one would exceed the limit that many servers have for a body. */
+const MAX_EDITED = 200_000;
+
+export function Tables() {
+  const { table = "", search = "", order, key } = route().fields;
+  const list = usePages("rows", { prefix: table + search, order });
+  const [isAdding, setAdding] = useState(false);
+  const none = table === "" ? "There are no keys." : "The table is empty.";
+  return (
+    <div class="tables">
+      <Names selected={table} />
+      <div>
+        <div class="bar title">
+          <h2>{table === "" ? "All keys" : brief(table.slice(0, -1).replaceAll("/", " / "))}</h2>
+          <Search key={table} label="Search by prefix" />
+          {settings.allowsChanges && <button onClick={() => setAdding(true)}>New key</button>}
+        </div>
+        <section class="flush">
+          <List
+            list={list}
+            class="rows"
+            head={list.answer && <Head rows={list.answer} order={order} />}
+            empty={search === "" ? none : "No key begins with this prefix."}
+          >
+            {list.answer && <Body rows={list.answer} table={table} open={key} />}
+          </List>
+        </section>
+      </div>
+      {isAdding ? (
+        <Panel title="New key" onClose={() => setAdding(false)}>
+          <KeyForm name={table} onDone={() => setAdding(false)} />
+        </Panel>
+      ) : (
+        key !== undefined && <KeyPanel key={key} name={key} />
+      )}
+    </div>
+  );
+}
+
+function Names({ selected }: { selected: string }) {
+  const { answer } = useAnswer("tables", {}, NAMES_INTERVAL_MS);
+  const link = (text: string, table?: string) => (
+    <a href={linkTo("tables", { table })} aria-current={(table ?? "") === selected || undefined}>
+      {brief(text, 40) || "/"}
+    </a>
+  );
+  // The names of the library begin with an underscore.
+  const groups = (answer?.groups ?? []).toSorted(
+    (a, b) => Number(a.name.startsWith("_")) - Number(b.name.startsWith("_")),
+  );
+  return (
+    <nav class="names" aria-label="Tables">
+      {link("All keys")}
+      {groups.map(({ name, tables }) => (
+        <div key={name}>
+          {link(name, `${name}/`)}
+          <div class="of-machine">{tables.map((table) => link(table, `${name}/${table}/`))}</div>
+        </div>
+      ))}
+      {answer?.isPartial === true && <small>There may be more tables. Search in all keys.</small>}
+    </nav>
+  );
+}
+
+function Head({ rows, order }: { rows: Answers["rows"]; order: string | undefined }) {
+  const { columns, moreColumns, items } = rows;
+  const alignments = alignmentsOf(rows);
+  return (
+    <>
+      <th aria-sort={order === undefined ? "ascending" : "descending"}>
+        <a
+          href={linkWith({ order: order === undefined ? "descending" : undefined })}
+          title="Reverse the order"
+        >
+          Key {order === undefined ? "↑" : "↓"}
+        </a>
+      </th>
+      {columns.map((name, at) => (
+        <th class={alignments[at]}>{brief(name, 32)}</th>
+      ))}
+      {columns.length === 0 && <th>Value</th>}
+      {moreColumns > 0 && <th class="zero">{plural(moreColumns, "more field")}</th>}
+      {items.some(({ expiresInMs }) => expiresInMs !== undefined) && <th>Expires</th>}
+    </>
+  );
+}
+
+function Body(props: { rows: Answers["rows"]; table: string; open: string | undefined }) {
+  const { columns, moreColumns, items } = props.rows;
+  const hasExpiry = items.some(({ expiresInMs }) => expiresInMs !== undefined);
+  const alignments = alignmentsOf(props.rows);
+  const textOf = (cell: Cell | null) =>
+    cell && <code class={cell.type}>{visible(cell.text) || '""'}</code>;
+  return items.map(({ key, value, cells, expiresInMs }) => (
+    <LinkedRow key={key} isOpen={key === props.open}>
+      <td class="first">
+        <a href={linkWith({ key })}>
+          {brief((key.startsWith(props.table) && key.slice(props.table.length)) || key, 48)}
+        </a>
+      </td>
+      {value === undefined ? (
+        cells.map((cell, at) => <td class={alignments[at]}>{textOf(cell)}</td>)
+      ) : (
+        <td class="wide" colSpan={Math.max(1, columns.length)}>
+          {textOf(value)}
+        </td>
+      )}
+      {moreColumns > 0 && <td />}
+      {hasExpiry && (
+        <td class="dim">{expiresInMs !== undefined && `in ${duration(expiresInMs)}`}</td>
+      )}
+    </LinkedRow>
+  ));
+}
+
+/** Returns the class of each column. Those that only have numbers are aligned to the right. */
+function alignmentsOf({ columns, items }: Answers["rows"]): readonly (string | undefined)[] {
+  return columns.map((_, at) =>
+    items.every(({ cells }) => (cells[at]?.type ?? "number") === "number") ? "amount" : undefined,
+  );
+}
+
+function KeyPanel({ name }: { name: string }) {
+  const { answer, problem } = useAnswer("key", { key: name });
+  // The form keeps the version that the user has seen, so that saving never overwrites a newer one.
+  const [edited, setEdited] = useState<ShownKey>();
+  const found = answer?.found;
+  const close = (): void => location.assign(linkWith({ key: undefined }));
+  const warning = "This bypasses the commands of a machine, and cannot be undone.";
+  return (
+    <Panel title={name} onClose={close}>
+      <Problem text={problem} />
+      {edited && <KeyForm name={name} found={edited} onDone={() => setEdited(undefined)} />}
+      {!edited && answer && !found && (
+        <p class="nothing">This key does not exist, or not any more.</p>
+      )}
+      {!edited && found && (
+        <>
+          <div class="bar actions-of">
+            <span class="dim">
+              Written by log entry {count(found.index)}.{" "}
+              {found.expiresInMs !== undefined && [
+                "Expires ",
+                <Time at={Date.now() + found.expiresInMs} />,
+              ]}
+            </span>
+            {settings.allowsChanges && found.json.length <= MAX_EDITED && (
+              <button onClick={() => setEdited(found)}>Edit</button>
+            )}
+            <Action
+              name="delete-key"
+              fields={{ key: name, index: String(found.index) }}
+              class="danger"
+              confirm={[`Delete ${brief(name)}?`, warning]}
+              onDone={close}
+            >
+              Delete
+            </Action>
+          </div>
+          <Value json={found.json} />
+        </>
+      )}
+    </Panel>
+  );
+}
+
+/** Edits the key `name`. Without `found`, it creates a key, and `name` is its beginning. */
+function KeyForm({ name, found, onDone }: { name: string; found?: ShownKey; onDone: () => void }) {
+  const [key, setKey] = useState(name);
+  const [json, setJson] = useState(() => (found === undefined ? "" : editable(found.json)));
+  return (
+    <>
+      {found === undefined && (
+        <label>
+          Key
+          <input
+            maxLength={1024}
+            autocomplete="off"
+            spellcheck={false}
+            value={key}
+            onInput={({ currentTarget }) => setKey(currentTarget.value)}
+          />
+        </label>
+      )}
+      <Editor label="Value as JSON, with quotes around a text" text={json} onText={setJson} />
+      <div class="bar more">
+        <span>Saving bypasses schemas and the commands of a machine.</span>
+        {found && <button onClick={onDone}>Discard</button>}
+        <Action
+          name="save-key"
+          fields={{ key, json, index: found && String(found.index) }}
+          class="main"
+          onDone={onDone}
+        >
+          Save
+        </Action>
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,94 @@
+/** The parts that the requests for jobs and for tables share: their limits, the search through a list, and short forms of values. */
+
+import { valueToJson } from "../../index.ts";
+import type { KvValue } from "../../index.ts";
+import { systemClock } from "../../raft/index.ts";
+import { PAGE_SIZE } from "./api.ts";
+import type { Cell, Page } from "./api.ts";
+
+/** The fields of a request. Both functions throw `RAFT_INVALID_COMMAND`. */
+export interface Fields {
+  readonly text: (name: string) => string;
+  readonly optional: (name: string) => string | undefined;
+}
+
+/** The reason why a change had no effect. */
+export class Unchanged extends Error {}
+
+/** The options of each call. */
+export const CALL = { timeoutMs: 5000 } as const;
+
+/** Maximum number of reads of one request, and the time in milliseconds after which it starts no further one. */
+const BUDGET = { reads: 200, ms: 3000 };
+
+/** Number of items that a search reads at a time. */
+const SEARCH_PART = 500;
+
+/** Maximum length of a value in a list. */
+const MAX_PREVIEW = 160;
+
+/** Returns a function that says before each read whether the request may make it. */
+export function budget(): () => boolean {
+  const deadline = systemClock.now() + BUDGET.ms;
+  let reads = 0;
+  return () => (reads += 1) <= BUDGET.reads && systemClock.now() < deadline;
+}
+
+/**
+ * Fills a page with the parts that `read` returns. With `matches`, the page only has those items. If the budget ends before the page is full,
+ * the next page continues the search.
+ */
+export async function fillPage<Item>(
+  after: string | undefined,
+  read: (after: string | undefined, limit: number) => Promise<Page<Item>>,
+  matches?: (item: Item) => boolean,
+): Promise<Page<Item>> {
+  const items: Item[] = [];
+  const mayRead = budget();
+  let next = after;
+  do {
+    const room = PAGE_SIZE - items.length;
+    let part = await read(next, matches === undefined ? room : SEARCH_PART);
+    let found = part.items.filter(matches ?? (() => true));
+    if (found.length > room) {
+      // Only the end of a part has a position, so the part is read again up to the last match that fits.
+      part = await read(next, part.items.indexOf(found[room] as Item));
+      found = part.items.filter(matches ?? (() => true));
+    }
+    items.push(...found);
+    ({ next } = part);
+  } while (next !== undefined && items.length < PAGE_SIZE && mayRead());
+  return { items, next };
+}
+
+export function cellOf(value: KvValue): Cell {
+  if (typeof value === "string") return { type: "text", text: shortened(value) };
+  if (typeof value === "number") return { type: "number", text: String(value) };
+  if (typeof value === "boolean" || value === null) return { type: "word", text: String(value) };
+  if (value instanceof Date) return { type: "date", text: value.toJSON() };
+  return { type: value instanceof Uint8Array ? "bytes" : "nested", text: shortened(lineOf(value)) };
+}
+
+export function shortened(text: string): string {
+  return text.length > MAX_PREVIEW ? `${text.slice(0, MAX_PREVIEW).toWellFormed()}…` : text;
+}
+
+export function jsonOf(value: unknown): string {
+  return valueToJson(value as KvValue);
+}
+
+/** Returns a value in one line. It leaves out what follows after `room` characters. */
+function lineOf(value: KvValue | undefined, room: number = MAX_PREVIEW): string {
+  if (value instanceof Uint8Array) return `${value.length.toLocaleString("en-US")} bytes`;
+  if (value instanceof Date) return value.toJSON();
+  if (typeof value === "string") return JSON.stringify(value.slice(0, Math.max(0, room)));
+  if (typeof value !== "object" || value === null) return String(value);
+  const isList = Array.isArray(value);
+  let text = "";
+  for (const [name, item] of isList ? value.entries() : Object.entries(value)) {
+    if (text.length > room) break;
+    text += `${text === "" ? "" : ", "}${isList ? "" : `${name}: `}`;
+    text += lineOf(item as KvValue, room - text.length);
+  }
+  return isList ? `[${text}]` : `{${text}}`;
+}

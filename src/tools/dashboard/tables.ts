@@ -1,0 +1,133 @@
+/**
+ * Reads and changes keys for the page. The store has no list of tables, so their names come from the keys: a machine writes
+ * `MACHINE/TABLE/KEY`, and a plain table `TABLE/KEY`.
+ */
+
+import { valueFromJson } from "../../index.ts";
+import type { Expectation, KvClient, KvEntry, KvValue } from "../../index.ts";
+import { isPlainObject } from "../../store/protocol/plain-data.ts";
+import { endOfPrefix } from "../../store/protocol/values.ts";
+import type { Answers, Row } from "./api.ts";
+import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
+import type { Fields } from "./reading.ts";
+
+/** Maximum number of machines and plain tables. */
+const MAX_GROUPS = 100;
+
+/** Maximum number of tables of a machine. More names are probably ids, as in `users/7/address`. */
+const MAX_TABLES = 40;
+
+/** Number of keys that are read at a time to find names. */
+const PROBE = 200;
+
+const MAX_COLUMNS = 12;
+
+export async function listTables(client: KvClient): Promise<Answers["tables"]> {
+  const mayRead = budget();
+  const names = new Set<string>();
+  const plain = new Set<string>();
+  let start: string | undefined = "";
+  let hasSkipped = false;
+  while (start !== undefined && names.size <= MAX_GROUPS && mayRead()) {
+    const { entries, next }: Probed = await client.range({ start, limit: PROBE }, CALL);
+    for (const { key } of entries) {
+      const [name = "", ...rest] = key.split("/", 3);
+      if (rest.length > 0) names.add(name);
+      if (rest.length === 1) plain.add(name);
+    }
+    // A page without any table probably belongs to a large family of keys, such as "sess:". The search leaves out its rest.
+    const isFlat = next !== undefined && entries.length === PROBE && !entries.some(hasSlash);
+    const family = isFlat ? /^\p{L}*./su : /^[^/]*\//;
+    const prefix = family.exec(next ?? "")?.[0];
+    hasSkipped ||= isFlat;
+    start = next === undefined ? undefined : prefix ? endOfPrefix(prefix) : `${next}\0`;
+  }
+  const groups = [];
+  for (const name of [...names].slice(0, MAX_GROUPS))
+    groups.push({ name, tables: plain.has(name) ? [] : await tablesOf(client, name, mayRead) });
+  return { groups, isPartial: hasSkipped || start !== undefined || names.size > MAX_GROUPS };
+}
+
+interface Probed {
+  readonly entries: readonly KvEntry[];
+  readonly next: string | undefined;
+}
+
+function hasSlash({ key }: KvEntry): boolean {
+  return key.includes("/");
+}
+
+/** Returns the tables of a machine, or none if the keys do not look like those of a machine. */
+async function tablesOf(client: KvClient, name: string, mayRead: () => boolean) {
+  const prefix = `${name}/`;
+  const tables = new Set<string>();
+  for (let start = prefix; tables.size <= MAX_TABLES && mayRead();) {
+    const { entries, more } = await client.range({ prefix, start, limit: MAX_TABLES + 1 }, CALL);
+    for (const { key } of entries) {
+      const [, table = "", rest] = key.split("/", 3);
+      if (rest === undefined) return [];
+      tables.add(table);
+      start = endOfPrefix(`${prefix}${table}/`);
+    }
+    if (!more && tables.size <= MAX_TABLES) return [...tables];
+  }
+  return [];
+}
+
+/** Returns a page of the keys with a prefix. The most frequent fields of their values become columns. */
+export async function listRows(client: KvClient, { optional }: Fields): Promise<Answers["rows"]> {
+  const [prefix = "", reverse] = [optional("prefix"), optional("order") === "descending"];
+  // A position leaves out the prefix, so that the URL stays short.
+  const { items, next } = await fillPage(optional("after"), async (position, limit) => {
+    const after = position === undefined ? undefined : prefix + position;
+    const page = await client.range({ prefix, after, limit, reverse }, CALL);
+    return { items: page.entries.map(summaryOf), next: page.next?.slice(prefix.length) };
+  });
+  const counts = new Map<string, number>();
+  for (const name of items.flatMap(({ fields }) => [...fields.keys()]))
+    counts.set(name, (counts.get(name) ?? 0) + 1);
+  const frequent = [...counts].toSorted(([, a], [, b]) => b - a).slice(0, MAX_COLUMNS);
+  const columns = frequent.map(([name]) => name);
+  const rows = items.map(({ fields, value, ...rest }): Row => {
+    const cells = columns.map((name) => fields.get(name) ?? null);
+    return { ...rest, cells, value: cells.some((cell) => cell !== null) ? undefined : value };
+  });
+  const moreColumns = counts.size - columns.length;
+  return { items: rows, next, columns: columns.map(shortened), moreColumns };
+}
+
+/** Keeps only the beginnings of the values, because each can have a megabyte. An object with very many fields is a map, not a record. */
+function summaryOf({ key, value, expiresInMs }: KvEntry) {
+  const all = isPlainObject(value) && !Array.isArray(value) ? Object.entries(value) : [];
+  const named = all.length > 10 * MAX_COLUMNS ? [] : all;
+  const fields = new Map(named.map(([name, field]) => [name, cellOf(field as KvValue)]));
+  return { key, expiresInMs, fields, value: cellOf(value) };
+}
+
+export async function readKey(client: KvClient, { text }: Fields): Promise<Answers["key"]> {
+  const { value, modifiedIndex: index, expiresInMs } = await client.get(text("key"), CALL);
+  return { found: index === undefined ? undefined : { json: jsonOf(value), index, expiresInMs } };
+}
+
+export async function saveKey(client: KvClient, fields: Fields): Promise<string> {
+  await write(client, fields, valueFromJson(fields.text("json")));
+  return "The key is saved.";
+}
+
+export async function deleteKey(client: KvClient, fields: Fields): Promise<string> {
+  await write(client, fields, undefined);
+  return "The key is deleted.";
+}
+
+/** Writes a key if its last write is still the one at `index`. Without an index, the key must not exist. */
+async function write(client: KvClient, fields: Fields, value: KvValue | undefined): Promise<void> {
+  const index = fields.optional("index");
+  const isNew = index === undefined;
+  const expected: Expectation = isNew ? { type: "absent" } : { type: "index", index: +index };
+  const options = { ...CALL, keepTtl: !isNew && value !== undefined };
+  const { status } = await client.compareAndSet(fields.text("key"), expected, value, options);
+  if (status === "ok") return;
+  throw new Unchanged(
+    isNew ? "the key exists already" : "another client has written the key in the meantime",
+  );
+}
