@@ -173,6 +173,8 @@ test("a support team finds one of 10,000 dead letters, reads its stack, and retr
   await firstColumn(page).toEqual([idOf(9997)]);
   await page.getByLabel("Search by id").fill(idOf(9942));
   await follow(page, idOf(9942));
+  await page.getByLabel("Search by id").fill("");
+  await firstColumn(page).toEqual(oldest.slice(0, 50));
   // The link has all that is needed to show the job to a colleague.
   await page.reload();
   await shows(page, /at .*sendReceipt/);
@@ -182,7 +184,6 @@ test("a support team finds one of 10,000 dead letters, reads its stack, and retr
   await page.locator(".panel .badge", { hasText: "waiting" }).waitFor();
   await press(page, "Close");
 
-  await page.getByLabel("Search by id").fill("");
   await press(page, "Delete all");
   await shows(page, "Delete 9,999 dead letters of mail?");
   await fits(page, "confirm");
@@ -192,7 +193,7 @@ test("a support team finds one of 10,000 dead letters, reads its stack, and retr
   await shows(page, "There are no dead letters.");
   await fits(page, "retried");
   expect(await db.queue("mail").status()).toMatchObject({ waiting: 10_000, dead: 0 });
-}, 180_000);
+});
 
 test("one click deletes 10,000 dead letters", async () => {
   await addDeadLetters(db, "spam", 10_000);
@@ -202,7 +203,7 @@ test("one click deletes 10,000 dead letters", async () => {
 
   await shows(page, "Deleted 10,000 dead letters.");
   expect(await db.queue("spam").status()).toMatchObject({ waiting: 0, dead: 0 });
-}, 180_000);
+});
 
 test("a schedule shows its expression and its next run, and runs now", async () => {
   const page = await visit("#schedules");
@@ -222,8 +223,9 @@ test("a schedule shows its expression and its next run, and runs now", async () 
 test("a table of a machine has columns, pages and a search by prefix, among 100,000 keys", async () => {
   const page = await visit("#tables");
 
-  const names = expect.poll(() => page.locator(".names a").allInnerTexts(), PATIENCE);
-  await names.toEqual(["All keys", "odd", "seats", "holds", "shop", "orders", "stock", "users"]);
+  await expect
+    .poll(() => page.locator(".names a").allInnerTexts(), PATIENCE)
+    .toEqual(["All keys", "odd", "seats", "holds", "shop", "orders", "stock", "users"]);
   await follow(page, "orders");
   await firstColumn(page).toEqual(ids(0, 50));
   const columns = await page.locator("th").allInnerTexts();
@@ -291,6 +293,7 @@ test("the mounted page shows the cluster", async () => {
   const page = await visit("#cluster");
 
   await shows(page, "It is the only member.");
+  expect(await page.locator("#members li.leader").count()).toBe(1);
   await fits(page, "cluster");
 });
 
@@ -310,7 +313,7 @@ test("a page on another port of the same host cannot use the login of its visito
   const page = await visit("");
   const other = createServer((_, response) => response.end("other")).listen(0, "127.0.0.1");
   await once(other, "listening");
-  onTestFinished(() => void other.close().closeAllConnections());
+  onTestFinished(() => other.close().closeAllConnections());
   await page.goto(`http://127.0.0.1:${portOf(other)}`);
   const options = {
     method: "POST",

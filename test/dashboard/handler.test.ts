@@ -43,7 +43,7 @@ afterAll(async () => {
 async function listen(listener: RequestListener): Promise<string> {
   const server = createServer(listener).listen(0, "127.0.0.1");
   await once(server, "listening");
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
@@ -269,7 +269,7 @@ test("a change of all dead letters whose later part is rejected does not say tha
   const { change } = await mounted({ allowChanges: true }, client);
   const first = { index: 1, result: { status: "redriven", count: 1000, after: 1000, until: 2000 } };
   vi.spyOn(partsOf(client).leases.calls, "call")
-    .mockResolvedValueOnce(first as never)
+    .mockResolvedValueOnce(first)
     .mockRejectedValueOnce(rejection("RAFT_OVERLOADED", "too many calls"));
 
   expect(await change("retry-dead", { queue: "q" })).toMatch(
@@ -303,7 +303,7 @@ test("a schedule does not run now if the members do not send its data, like thos
   await using client = connect(address);
   const { change } = await mounted({ allowChanges: true }, client);
   const answer = { type: "schedules", schedules: [{ name: "first", queue: "of-first" }] };
-  vi.spyOn(partsOf(client).leases.calls, "ask").mockResolvedValue({ index: 1, answer } as never);
+  vi.spyOn(partsOf(client).leases.calls, "ask").mockResolvedValue({ index: 1, answer });
 
   expect(await change("run-schedule", { name: "second" })).toMatch(/^409 .*needs quorate 0.3.0/);
 });

@@ -6,16 +6,10 @@
 
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { endpointsFrom, freePorts, Program, quorate, temporaryFolder } from "../cli/support.ts";
+import { freePorts, Program, temporaryFolder } from "../cli/support.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../support/chromium.ts";
 
 const path = process.env["PICTURE"];
-
-const KEYS = {
-  "config/checkout": "new",
-  "config/limits": '{"requestsPerMinute":1200,"burst":50}',
-  greeting: "hello",
-};
 
 test("the picture shows a cluster with a new leader", async ({ skip }) => {
   skip(path === undefined, "only makes a picture if PICTURE names the file");
@@ -24,11 +18,9 @@ test("the picture shows a cluster with a new leader", async ({ skip }) => {
   const place = ["--data", await temporaryFolder(), "--base-port", String(basePort)];
   const program = new Program("start", ...place);
   await program.shows(/n\d leads/);
-  for (const pair of Object.entries(KEYS))
-    await quorate("kv", "put", ...pair, "--endpoints", endpointsFrom(basePort));
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
-  const page = await browser.newPage({ viewport: { width: 1120, height: 480 } });
+  const page = await browser.newPage({ viewport: { width: 1120, height: 506 } });
   await page.goto((await program.shows(/http:\S+/))[0]);
   const startOf = (id: string): Promise<number> =>
     page

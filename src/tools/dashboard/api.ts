@@ -71,6 +71,7 @@ export interface Queue {
   readonly running: number;
   readonly dead: number;
   readonly finished: number;
+  readonly undone: number;
   readonly workers: number;
   readonly maxAttempts: number;
   readonly maxRunning: number;

@@ -52,7 +52,7 @@ const rules: Rules<keyof DashboardOptions> = {
 };
 
 /**
- * Returns a handler that serves the dashboard at any path; see docs/dashboard.md. **It has no login, so put it behind your own.** It refuses
+ * Returns a handler that serves the dashboard at any path; see docs/guides/dashboard.md. **It has no login, so put it behind your own.** It refuses
  * the requests of other web sites. It does nothing until a page is opened, and ends with the client.
  *
  * ```ts

@@ -7,11 +7,14 @@ import { partsOf } from "../../store/client/client.ts";
 import { JobLookups } from "../../store/client/jobs/lookups.ts";
 import { holderOf } from "../../store/util/holders.ts";
 import type { Answers, JobLine, Page } from "./api.ts";
-import { CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
+import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
 /** The lists that together have all jobs of a queue. The first one has those that are waiting, delayed or running. */
 const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
+
+/** Time in milliseconds for which a search goes on after it has found the job with exactly this id. */
+const AFTER_EXACT_MS = 300;
 
 const MOVED_ON = "the state of the job has changed in the meantime";
 
@@ -55,8 +58,9 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   const matches = (job: KvJobInfo): boolean =>
     (job.id !== exact?.id || job.isSuperseded) &&
     [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
-  const { items, next } = await fillPage(after, read, search === "" ? undefined : matches);
   const first = exact !== undefined && after === undefined ? [exact] : [];
+  const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
+  const { items, next } = await fillPage(after, read, search === "" ? undefined : matches, mayRead);
   return { queue, items: [...first, ...items].map(lineOf), next };
 }
 

@@ -28,8 +28,8 @@ const SEARCH_PART = 500;
 const MAX_PREVIEW = 160;
 
 /** Returns a function that says before each read whether the request may make it. */
-export function budget(): () => boolean {
-  const deadline = systemClock.now() + BUDGET.ms;
+export function budget(ms: number = BUDGET.ms): () => boolean {
+  const deadline = systemClock.now() + ms;
   let reads = 0;
   return () => (reads += 1) <= BUDGET.reads && systemClock.now() < deadline;
 }
@@ -42,9 +42,9 @@ export async function fillPage<Item>(
   after: string | undefined,
   read: (after: string | undefined, limit: number) => Promise<Page<Item>>,
   matches?: (item: Item) => boolean,
+  mayRead: () => boolean = budget(),
 ): Promise<Page<Item>> {
   const items: Item[] = [];
-  const mayRead = budget();
   let next = after;
   do {
     const room = PAGE_SIZE - items.length;

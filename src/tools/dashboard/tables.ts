@@ -45,7 +45,7 @@ export async function listTables(client: KvClient): Promise<Answers["tables"]> {
   const groups = [];
   for (const name of [...names].slice(0, MAX_GROUPS))
     groups.push({ name, tables: plain.has(name) ? [] : await tablesOf(client, name, mayRead) });
-  return { groups, isPartial: hasSkipped || start !== undefined || names.size > MAX_GROUPS };
+  return { groups, isPartial: hasSkipped || names.size > MAX_GROUPS || !mayRead() };
 }
 
 interface Probed {
@@ -87,12 +87,14 @@ export async function listRows(client: KvClient, { optional }: Fields): Promise<
   for (const name of items.flatMap(({ fields }) => [...fields.keys()]))
     counts.set(name, (counts.get(name) ?? 0) + 1);
   const frequent = [...counts].toSorted(([, a], [, b]) => b - a).slice(0, MAX_COLUMNS);
-  const columns = frequent.map(([name]) => name);
+  // If the values have little in common, most cells would be empty.
+  const isTable = 2 * (frequent[0]?.[1] ?? 0) >= items.length;
+  const columns = isTable ? frequent.map(([name]) => name) : [];
   const rows = items.map(({ fields, value, ...rest }): Row => {
     const cells = columns.map((name) => fields.get(name) ?? null);
     return { ...rest, cells, value: cells.some((cell) => cell !== null) ? undefined : value };
   });
-  const moreColumns = counts.size - columns.length;
+  const moreColumns = isTable ? counts.size - columns.length : 0;
   return { items: rows, next, columns: columns.map(shortened), moreColumns };
 }
 

@@ -9,10 +9,10 @@ import { abortOn, print } from "../terminal.ts";
 export function dashboard(command: Command): void {
   connecting(command)
     .description(
-      `Prints a link to a page that shows a running cluster: its members and their last minutes, its load, keys, locks and
-queues. Only this machine can open the page, and only with this link. Ctrl-C ends it.`,
+      `Prints a link to a page that shows a running cluster: its members and their last minutes, its queues, schedules
+and tables. Only this machine can open the page, and only with this link. Ctrl-C ends it.`,
     )
-    .option("--allow-changes", "allow the page to change keys, and to retry or cancel jobs")
+    .option("--allow-changes", "allow the page to change keys, queues and jobs")
     .addOption(
       integerOption("--port <PORT>", "port of the page (default: a free one)", {
         min: 1,

@@ -9,7 +9,8 @@ import { showMembers } from "./members.ts";
 import { showNotes, showSummary } from "./summary.ts";
 import { showTwoPhase } from "./two-phase.ts";
 
-const INTERVAL_MS = 500;
+/** Interval at which the state is read. On a local cluster, the user wants to see the effect of each click at once. */
+const INTERVAL_MS = { local: 500, other: 1000 };
 
 /** The server has the state in its memory. Only the first answer waits for members, for two or three seconds. */
 const TIMEOUT_MS = 5000;
@@ -21,11 +22,12 @@ let latest: DashboardState | undefined;
 /** Shows each new state, until the result is called. */
 export function followCluster(): () => void {
   find("#cluster").hidden = latest === undefined;
-  const stop = repeat(INTERVAL_MS, async (signal) => {
+  const stop = repeat(async (signal) => {
     const state = await ask("state", {}, signal, TIMEOUT_MS).catch(() => undefined);
-    if (signal.aborted) return;
+    if (signal.aborted) return 0;
     find("#cluster").classList.toggle("stale", state === undefined);
     if (state !== undefined) show(state);
+    return isLocal(state) ? INTERVAL_MS.local : INTERVAL_MS.other;
   });
   return () => {
     stop();
@@ -33,10 +35,13 @@ export function followCluster(): () => void {
   };
 }
 
+function isLocal(state: DashboardState | undefined): boolean {
+  return state?.members.some(({ control }) => control !== undefined) === true;
+}
+
 function show(state: DashboardState): void {
   // The first state selects the period: on a local cluster, the user wants to see each election.
-  const isLocal = state.members.some(({ control }) => control !== undefined);
-  if (latest === undefined) period.value = isLocal ? "1" : "5";
+  if (latest === undefined) period.value = isLocal(state) ? "1" : "5";
   latest = state;
   const shown = { ...state, timelineMs: Number(period.value) * 60_000 };
   find("#cluster").hidden = false;

@@ -11,10 +11,6 @@ export const settings = JSON.parse(
 
 const TIMEOUT_MS = 20_000;
 
-/** A pause is at least this many times as long as the request before it, so that an open page does not keep the cluster busy. */
-const PAUSE_FACTOR = 10;
-const MAX_PAUSE_MS = 15_000;
-
 /** Time for which the page shows that a change has succeeded. A problem stays until the user closes it. */
 const SUCCESS_MS = 6000;
 
@@ -48,8 +44,11 @@ export async function change(name: Change, fields: Fields): Promise<boolean> {
   }
 }
 
-/** Calls `read` now, after each pause and after each change, until the result is called. A hidden page reads nothing. */
-export function repeat(pauseMs: number, read: (signal: AbortSignal) => Promise<void>): () => void {
+/**
+ * Calls `read` now, after each change, and after the pause in milliseconds that `read` has returned. The result ends this. A hidden page reads
+ * nothing.
+ */
+export function repeat(read: (signal: AbortSignal) => Promise<number>): () => void {
   let current = new AbortController();
   let timer = 0;
   const cancel = (): void => {
@@ -60,14 +59,7 @@ export function repeat(pauseMs: number, read: (signal: AbortSignal) => Promise<v
     cancel();
     if (document.hidden) return;
     const { signal } = (current = new AbortController());
-    const startedAt = performance.now();
-    void read(signal).finally(() => {
-      if (signal.aborted || pauseMs === Infinity) return;
-      const isLost = document.body.className === "lost";
-      const restMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - startedAt));
-      // The state of the cluster costs the members nothing, and must stay current.
-      timer = setTimeout(run, isLost || pauseMs < 1000 ? pauseMs : Math.max(pauseMs, restMs));
-    });
+    void read(signal).then((pauseMs) => signal.aborted || (timer = setTimeout(run, pauseMs)));
   };
   changes.addEventListener("change", run);
   document.addEventListener("visibilitychange", run);
@@ -102,8 +94,10 @@ async function send(query: string, options: RequestInit, doubt: string): Promise
   // The answer is from a proxy or from the login of the service. A redirect has the status 0.
   const status = response?.status;
   if (status === 0 || status === 401 || status === 403) {
-    showConnection("lost", "Access is refused. Log in again, or open the newest link.");
-    throw new Error("Access is refused. Reload the page to log in again.");
+    showConnection("lost", "Access is refused. Log in again.");
+    throw new Error(
+      "Reload the page to log in again. If quorate was restarted, open the link that it has printed.",
+    );
   }
   showConnection("lost", "Not connected, trying again.");
   throw new Error(`The dashboard does not answer${status ? ` (status ${status})` : ""}.${doubt}`);

@@ -76,6 +76,8 @@ function States({ queue, selected }: { queue: Queue | undefined; selected: strin
   return (
     <nav class="tabs" aria-label="State of the jobs">
       {[undefined, ...STATES].map((state) => {
+        // Only sagas are undone.
+        if (state === "undone" && !queue?.undone) return null;
         const counted = COUNTED.find((each) => each === state);
         const number = counted && queue?.[counted];
         return (

@@ -138,8 +138,8 @@ function ScheduleRow({ schedule }: { schedule: Schedule }) {
         {schedule.isQueueFull && <small class="error">Adds no jobs: the queue is full.</small>}
         {lastSkipped && (
           <small class="skipped">
-            {plural(schedule.skipped, "run")} skipped, last <Time at={lastSkipped.at} />:{" "}
-            {SKIP_REASONS[lastSkipped.reason]}.
+            {plural(schedule.skipped, "run")} skipped. The last one was <Time at={lastSkipped.at} />
+            , because {SKIP_REASONS[lastSkipped.reason]}.
           </small>
         )}
       </td>

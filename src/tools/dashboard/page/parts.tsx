@@ -11,6 +11,13 @@ import { count, duration } from "./dom.ts";
 /** Interval at which a list is read. */
 const INTERVAL_MS = 2000;
 
+/** A pause is at least this many times as long as the reads before it, so that an open page does not keep the cluster busy. */
+const PAUSE_FACTOR = 10;
+const MAX_PAUSE_MS = 60_000;
+
+/** Maximum number of requests with which a search goes on by itself while it has found nothing. */
+const MAX_SEARCHES = 10;
+
 /** Time to wait for further input. */
 const TYPING_MS = 250;
 
@@ -48,19 +55,37 @@ export function useAnswer<Name extends keyof Answers>(
   const [last, setLast] = useState<{ answer?: Answers[Name]; query?: string; problem?: string }>(
     {},
   );
-  useEffect(
-    () =>
-      repeat(intervalMs, async (signal) => {
-        try {
-          const answer = await ask(name, fields, signal);
-          if (!signal.aborted) setLast({ answer, query });
-        } catch (error) {
-          if (!signal.aborted) setLast((before) => ({ ...before, problem: textOf(error) }));
-        }
-      }),
-    [query],
-  );
+  useEffect(() => {
+    let lastMs = 0;
+    return repeat(async (signal) => {
+      const startedAt = performance.now();
+      try {
+        const answer = await askUntilFound(name, fields, signal);
+        if (!signal.aborted) setLast({ answer, query });
+      } catch (error) {
+        if (!signal.aborted) setLast((before) => ({ ...before, problem: textOf(error) }));
+        return INTERVAL_MS;
+      }
+      // A single slow read has probably waited for an election.
+      const restMs = PAUSE_FACTOR * Math.min(lastMs, (lastMs = performance.now() - startedAt));
+      return Math.max(intervalMs, Math.min(MAX_PAUSE_MS, restMs));
+    });
+  }, [query]);
   return { ...last, isStale: last.query !== query };
+}
+
+async function askUntilFound<Name extends keyof Answers>(
+  name: Name,
+  fields: Fields,
+  signal: AbortSignal,
+): Promise<Answers[Name]> {
+  let answer = await ask(name, fields, signal);
+  for (let searches = 1; searches < MAX_SEARCHES; searches += 1) {
+    const { items, next } = answer as Partial<Page<unknown>>;
+    if (items?.length !== 0 || next === undefined) break;
+    answer = await ask(name, { ...fields, after: next }, signal);
+  }
+  return answer;
 }
 
 type ListName = "queues" | "jobs" | "schedules" | "rows";
@@ -124,7 +149,7 @@ export function List(props: {
         <nav class="bar pages" aria-label="Pages">
           <span>
             Page {count(trail.length + 1)}
-            {isCut && ". The list is too long to read at once: Next continues."}
+            {isCut && ". There may be more: Next continues the search."}
           </span>
           {trail.length > 1 && pageButton("First", [])}
           {pageButton("Previous", trail.length === 0 ? undefined : trail.slice(0, -1))}
@@ -196,14 +221,17 @@ export function Action(props: {
   const [phase, setPhase] = useState<"idle" | "asking" | "busy">("idle");
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), [phase]);
+  // The change applies to what the user saw at the click, even if newer answers arrive while the question is open.
+  const seen = useRef(props.fields);
   if (!settings.allowsChanges) return null;
   const run = async (): Promise<void> => {
     setPhase("busy");
-    if (await change(props.name, props.fields)) props.onDone?.();
+    if (await change(props.name, seen.current)) props.onDone?.();
     setPhase("idle");
   };
   const start = (): void => {
     if (phase !== "idle") return;
+    seen.current = props.fields;
     if (props.confirm === undefined) void run();
     else setPhase("asking");
   };
@@ -266,11 +294,11 @@ export function Time({ at, isExact = false }: { at: number | undefined; isExact?
   const aheadMs = date.getTime() - Date.now();
   const length = duration(Math.abs(aheadMs));
   const distance =
-    Math.abs(aheadMs) < 1000 ? "now" : aheadMs > 0 ? `in ${length}` : `${length} ago`;
+    Math.abs(aheadMs) < 1000 ? "just now" : aheadMs > 0 ? `in ${length}` : `${length} ago`;
   const exact = date.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
   return (
     <time dateTime={date.toJSON()} title={`${exact}\n${date.toJSON()}`}>
-      {isExact ? exact : distance} {isExact && <small>{distance}</small>}
+      {isExact ? [exact, " ", <small>{distance}</small>] : distance}
     </time>
   );
 }

@@ -88,10 +88,10 @@ function Head({ rows, order }: { rows: Answers["rows"]; order: string | undefine
           Key {order === undefined ? "↑" : "↓"}
         </a>
       </th>
+      {items.some(({ value }) => value !== undefined) && <th>Value</th>}
       {columns.map((name, at) => (
         <th class={alignments[at]}>{brief(name, 32)}</th>
       ))}
-      {columns.length === 0 && <th>Value</th>}
       {moreColumns > 0 && <th class="zero">{plural(moreColumns, "more field")}</th>}
       {items.some(({ expiresInMs }) => expiresInMs !== undefined) && <th>Expires</th>}
     </>
@@ -100,9 +100,10 @@ function Head({ rows, order }: { rows: Answers["rows"]; order: string | undefine
 
 function Body(props: { rows: Answers["rows"]; table: string; open: string | undefined }) {
   const { columns, moreColumns, items } = props.rows;
+  const hasValue = items.some(({ value }) => value !== undefined);
   const hasExpiry = items.some(({ expiresInMs }) => expiresInMs !== undefined);
   const alignments = alignmentsOf(props.rows);
-  const textOf = (cell: Cell | null) =>
+  const textOf = (cell: Cell | null | undefined) =>
     cell && <code class={cell.type}>{visible(cell.text) || '""'}</code>;
   return items.map(({ key, value, cells, expiresInMs }) => (
     <LinkedRow key={key} isOpen={key === props.open}>
@@ -111,13 +112,10 @@ function Body(props: { rows: Answers["rows"]; table: string; open: string | unde
           {brief((key.startsWith(props.table) && key.slice(props.table.length)) || key, 48)}
         </a>
       </td>
-      {value === undefined ? (
-        cells.map((cell, at) => <td class={alignments[at]}>{textOf(cell)}</td>)
-      ) : (
-        <td class="wide" colSpan={Math.max(1, columns.length)}>
-          {textOf(value)}
-        </td>
-      )}
+      {hasValue && <td class={columns.length === 0 ? "wide" : undefined}>{textOf(value)}</td>}
+      {cells.map((cell, at) => (
+        <td class={alignments[at]}>{textOf(cell)}</td>
+      ))}
       {moreColumns > 0 && <td />}
       {hasExpiry && (
         <td class="dim">{expiresInMs !== undefined && `in ${duration(expiresInMs)}`}</td>
@@ -133,15 +131,18 @@ function alignmentsOf({ columns, items }: Answers["rows"]): readonly (string | u
   );
 }
 
+function closeKey(): void {
+  location.assign(linkWith({ key: undefined }));
+}
+
 function KeyPanel({ name }: { name: string }) {
   const { answer, problem } = useAnswer("key", { key: name });
   // The form keeps the version that the user has seen, so that saving never overwrites a newer one.
   const [edited, setEdited] = useState<ShownKey>();
   const found = answer?.found;
-  const close = (): void => location.assign(linkWith({ key: undefined }));
   const warning = "This bypasses the commands of a machine, and cannot be undone.";
   return (
-    <Panel title={name} onClose={close}>
+    <Panel title={name} onClose={closeKey}>
       <Problem text={problem} />
       {edited && <KeyForm name={name} found={edited} onDone={() => setEdited(undefined)} />}
       {!edited && answer && !found && (
@@ -165,7 +166,7 @@ function KeyPanel({ name }: { name: string }) {
               fields={{ key: name, index: String(found.index) }}
               class="danger"
               confirm={[`Delete ${brief(name)}?`, warning]}
-              onDone={close}
+              onDone={closeKey}
             >
               Delete
             </Action>
