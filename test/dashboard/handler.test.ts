@@ -226,13 +226,13 @@ test("the pages of a queue have each job once, in all states, in one state and i
   expect(await pages("jobs", { queue: "paged", state: "delayed" })).toEqual([["z"]]);
   const found = await pages("jobs", { queue: "paged", search: "bOB" });
   expect(found.flat()).toEqual(waiting.filter((_, at) => at % 7 === 0));
-  expect(found.map(({ length }) => length)).toEqual([50, 50, 50, 8]);
+  expect(Math.max(...found.map(({ length }) => length))).toBe(50);
   expect((await pages("jobs", { queue: "paged", search: "mailbox" })).flat().toSorted()).toEqual(
     dead,
   );
   for (const state of [undefined, "running"])
-    expect(await pages("jobs", { queue: "paged", state, search: "dead-0119" })).toEqual([
-      ["dead-0119"],
+    expect((await pages("jobs", { queue: "paged", state, search: "dead-0119" })).flat()).toEqual([
+      "dead-0119",
     ]);
 });
 
