@@ -127,7 +127,7 @@ export interface Schedule {
   readonly isQueueFull: boolean;
 }
 
-export interface TableList {
+interface TableList {
   /** The first parts of the keys. A machine has `tables`, and a plain table has none. */
   readonly groups: readonly { readonly name: string; readonly tables: readonly string[] }[];
   /** Whether the search has left out some keys. */
