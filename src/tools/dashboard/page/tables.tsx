@@ -103,8 +103,6 @@ function Body(props: { rows: Answers["rows"]; table: string; open: string | unde
   const hasValue = items.some(({ value }) => value !== undefined);
   const hasExpiry = items.some(({ expiresInMs }) => expiresInMs !== undefined);
   const alignments = alignmentsOf(props.rows);
-  const textOf = (cell: Cell | null | undefined) =>
-    cell && <code class={cell.type}>{visible(cell.text) || '""'}</code>;
   return items.map(({ key, value, cells, expiresInMs }) => (
     <LinkedRow key={key} isOpen={key === props.open}>
       <td class="first">
@@ -122,6 +120,10 @@ function Body(props: { rows: Answers["rows"]; table: string; open: string | unde
       )}
     </LinkedRow>
   ));
+}
+
+function textOf(cell: Cell | null | undefined) {
+  return cell && <code class={cell.type}>{visible(cell.text) || '""'}</code>;
 }
 
 /** Returns the class of each column. Those that only have numbers are aligned to the right. */
