@@ -112,7 +112,7 @@ export class Events {
       commitIndex,
       lastApplied,
       voters: configuration.voters.length,
-      isVoter: isVoter(configuration, raft.state.id),
+      isVoter: isVoter(configuration, raft.state.options.id),
     });
   }
 
