@@ -76,7 +76,9 @@ spec:
           # An update restarts the next pod when this one has received all that it has missed.
           readinessProbe:
             httpGet: { path: /readyz, port: health }
-            periodSeconds: 10
+            # DNS caches keep the former address of a pod for 30 seconds. The next pod must not stop before all can reach this one.
+            initialDelaySeconds: 35
+            periodSeconds: 2
             timeoutSeconds: 5
           # Restarts a member that does not answer at all, but not one that waits for the others.
           livenessProbe:
