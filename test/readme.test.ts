@@ -4,7 +4,15 @@ import { execFile, spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -523,9 +531,9 @@ const exists = (name: string): boolean =>
   paths.some((path) => `/${path}`.endsWith(`/${name.replace(/\/$/, "")}`));
 
 test("all files and folders that the documents name exist", () => {
-  // A document may leave out the beginning of a path. The changelog also names what is gone.
+  // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
   const named = new RegExp(
-    String.raw`(?<![\w./\]-])(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
+    String.raw`(?<![\w./\]-]|\w > )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
     "g",
   );
   const missing = documents
@@ -543,7 +551,7 @@ test("all files and folders that the documents name exist", () => {
 
 test("all guides that the sources and the deployment files name exist", () => {
   const broken = paths
-    .filter((path) => /^deploy\/|\.ts$/.test(path))
+    .filter((path) => /^deploy\/|\.ts$/.test(path) && statSync(join(root, path)).isFile())
     .flatMap((path) =>
       [...textOf(path).matchAll(/(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g)]
         .filter(([link]) => !leadsSomewhere("README.md", link))

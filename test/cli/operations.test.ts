@@ -221,6 +221,7 @@ class Pods {
         copyFileSync(this.#local(from), this.#local(to));
         break;
       }
+      case "rollout":
       case "wait":
         break;
       default:
