@@ -22,6 +22,7 @@ const SEPARATE: Readonly<Record<string, readonly string[]>> = {
   "test:upgrade": ["test/acceptance/upgrade/**"],
   "check:setups": ["test/setups/installed.test.ts"],
   "check:frameworks": ["test/setups/frameworks.test.ts"],
+  "check:kubernetes": ["test/kubernetes/drills.test.ts"],
 };
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */
