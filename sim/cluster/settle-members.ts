@@ -140,9 +140,15 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
 async function checkAnswers(simulation: Simulation, down: readonly number[]): Promise<void> {
   const { scheduler, safety, workload } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
-  const calls = workload.callByAll(withinUs / 1000);
+  const untilUs = scheduler.nowUs + withinUs;
+  let calls = workload.callByAll(withinUs / 1000);
   const isAnswered = (): boolean => calls.some(({ outcome }) => outcome === "ok");
-  if (await scheduler.run(scheduler.nowUs + withinUs, isAnswered)) return;
+  while (scheduler.nowUs < untilUs && safety.violation === undefined) {
+    if (await scheduler.run(scheduler.nowUs + timeoutUs(simulation), isAnswered)) return;
+    // Calls from the time of the faults can still fill a client with a small limit.
+    if (calls.every(({ error }) => error === "RAFT_OVERLOADED"))
+      calls = workload.callByAll(withinUs / 1000);
+  }
   const without =
     down.length === 0 ? "" : ` while ${down.map((slot) => `n${slot + 1}`).join(", ")} did not run`;
   const text = `no client got an answer within ${ANSWER_WITHIN} election timeouts${without}`;

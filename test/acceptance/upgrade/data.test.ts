@@ -2,10 +2,11 @@
 
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { Level } from "level";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../../bench/quorate/build.ts";
 import { HistoryRecorder } from "../../../sim/history/history.ts";
@@ -195,20 +196,26 @@ async function checkRefusals(deployment: Deployment, client: KvClient): Promise<
   const { index } = await client.get("kept");
   await expect.poll(async () => (await n1.status()).snapshotIndex, PATIENT).toBeGreaterThan(index);
   await deployment.end("n1", "SIGTERM");
-  const before = filesIn(join(deployment.folder, "n1"));
+  const before = await contentOf(join(deployment.folder, "n1"));
   await refuses("n1");
-  expect(filesIn(join(deployment.folder, "n1"))).toEqual(before);
+  expect(await contentOf(join(deployment.folder, "n1"))).toEqual(before);
   await recovers("n1");
 }
 
-/** Returns a checksum of each file in a folder. */
-function filesIn(folder: string): Record<string, string> {
-  const files = readdirSync(folder, { recursive: true, withFileTypes: true });
-  const paths = files
-    .filter((file) => file.isFile())
-    .map((file) => join(file.parentPath, file.name));
-  const sumOf = (path: string) => createHash("sha256").update(readFileSync(path)).digest("hex");
-  return Object.fromEntries(paths.map((path) => [path.slice(folder.length), sumOf(path)]));
+/** Returns checksums of the files and records in a data folder. LevelDB rearranges its files whenever it is opened. */
+async function contentOf(folder: string): Promise<Record<string, string>> {
+  const sumOf = (bytes: Uint8Array) => createHash("sha256").update(bytes).digest("hex");
+  const content: Record<string, string> = {};
+  for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
+    const path = join(folder, name);
+    if (!name.startsWith("state") && statSync(path).isFile())
+      content[name] = sumOf(readFileSync(path));
+  }
+  const encodings = { keyEncoding: "hex", valueEncoding: "view" };
+  const state = new Level<string, Uint8Array>(join(folder, "state"), encodings);
+  for await (const [key, value] of state.iterator()) content[key] = sumOf(value);
+  await state.close();
+  return content;
 }
 
 /** Upgrades, goes back, and upgrades again. Each member leads after its restart, and is then killed. */
