@@ -13,7 +13,7 @@ import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { hasForeignOrigin, hasOwnHost, matcherOf, readBody } from "../util/web.ts";
+import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { confirm, isOwnCluster } from "./calls.ts";
 import type { Context } from "./calls.ts";
 import { FAILURE, failureOf, refusal } from "./failures.ts";
@@ -162,7 +162,7 @@ export class Front {
   }
 
   #refusalOf(request: IncomingMessage): Failure | undefined {
-    if (hasForeignOrigin(request))
+    if (request.headers.origin !== undefined)
       return refusal(403, "RAFT_FORBIDDEN", "requests with an Origin header are refused");
     if (this.#isToken !== undefined) {
       const [, token = ""] = /^Bearer +(\S+)$/i.exec(request.headers.authorization ?? "") ?? [];

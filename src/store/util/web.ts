@@ -94,11 +94,6 @@ export function hasOwnHost({ headers }: IncomingMessage, names: readonly string[
   return name === "localhost" || names.includes(name) || isIP(ipv6 ?? name) !== 0;
 }
 
-/** Returns whether a page has sent the request, other than one with the origin `own`. */
-export function hasForeignOrigin({ headers }: IncomingMessage, own?: string): boolean {
-  return headers.origin !== undefined && headers.origin !== own;
-}
-
 /** Returns a function that compares a text with the secret in constant time. */
 export function matcherOf(secret: string): (given: string) => boolean {
   const expected = hashOf(secret);
