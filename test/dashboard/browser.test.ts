@@ -253,7 +253,7 @@ test("a table of a machine has columns, pages and a search by prefix, among 100,
   await db.put(key, "newer");
   await page.locator("td", { hasText: "newer" }).waitFor();
   await press(page, "Save");
-  await shows(page, "another client has written the key");
+  await shows(page, "the key has changed in the meantime");
   await fits(page, "edit");
 });
 

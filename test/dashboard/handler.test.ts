@@ -11,11 +11,12 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../src/index.ts";
 import type { KvClient } from "../../src/index.ts";
 import { TcpClientLink } from "../../src/raft/client/index.ts";
-import { rejection } from "../../src/raft/errors.ts";
+import { RaftError, rejection } from "../../src/raft/errors.ts";
 import { memoryStorage, RaftNode, TcpTransport } from "../../src/raft/index.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
 import { partsOf } from "../../src/store/client/client.ts";
 import { kvStore } from "../../src/store/member/index.ts";
+import { FIXED_CAPACITY } from "../../src/store/protocol/jobs.ts";
 import { dashboardHandler } from "../../src/tools/admin/index.ts";
 import type { DashboardOptions } from "../../src/tools/admin/index.ts";
 import type { Answers, Change, Outcome } from "../../src/tools/dashboard/api.ts";
@@ -199,6 +200,24 @@ test("invalid requests get the status 400 and a reason", async () => {
     expect((await send(`${url}/?do=pause`, body)).status).toBe(400);
 });
 
+test("the handler refuses a request while 32 others are in progress, and recovers when their callers have gone", async () => {
+  const page = writable();
+  let arrived = 0;
+  const url = await listen((given, response) => {
+    page(given, response);
+    arrived += 1;
+  });
+  const slow = Array.from({ length: 32 }, () => request(`${url}/?do=pause`, { method: "POST" }));
+  for (const each of slow) each.on("error", () => undefined).write("{");
+  await expect.poll(() => arrived).toBe(32);
+  const status = async () => (await send(`${url}/?ask=queues`)).status;
+
+  expect(await status()).toBe(429);
+  for (const each of slow) each.destroy();
+
+  await expect.poll(status).toBe(200);
+});
+
 test("the handler asks the members only when a page wants their state, and ends with its client", async () => {
   const link = new TcpClientLink();
   const connecting = vi.spyOn(link, "connect");
@@ -234,6 +253,18 @@ test("the pages of a queue have each job once, in all states, in one state and i
     expect((await pages("jobs", { queue: "paged", state, search: "dead-0119" })).flat()).toEqual([
       "dead-0119",
     ]);
+});
+
+test("a search for an id that was used again also finds its earlier job", async () => {
+  const { ask } = await mounted();
+  const queue = db.queue("reused");
+  await queue.enqueue({}, { id: "a" });
+  await queue.cancel("a");
+  await queue.enqueue({}, { id: "a" });
+
+  const { items } = await ask("jobs", { queue: "reused", search: "a" });
+
+  expect(items.map(({ state }) => state)).toEqual(["waiting", "cancelled"]);
 });
 
 test("a search through an endless list stops, and the next page continues it", async () => {
@@ -275,6 +306,28 @@ test("a change of all dead letters whose later part is rejected does not say tha
   expect(await change("retry-dead", { queue: "q" })).toMatch(
     /^503 The change may have been applied/,
   );
+});
+
+test.each([
+  ["rejected", "503 Nothing was changed. RAFT_TIMEOUT: late"],
+  ["unknown", "503 The change may have been applied, or a part of it. RAFT_TIMEOUT: late"],
+] as const)("a change with the outcome %s says what has happened", async (outcome, expected) => {
+  await using client = connect(address);
+  const { change } = await mounted({ allowChanges: true }, client);
+  const error = new RaftError("RAFT_TIMEOUT", "late", { outcome });
+  vi.spyOn(partsOf(client).leases.calls, "call").mockRejectedValue(error);
+
+  expect(await change("add-job", { queue: "q", data: "1" })).toBe(expected);
+});
+
+test("a queue has its fixed limits if the members do not send any, like those of 0.2.0", async () => {
+  await using client = connect(address);
+  const { ask } = await mounted({}, client);
+  const answer = { type: "queues", queues: [{ name: "old" }], jobs: [] };
+  vi.spyOn(partsOf(client).leases.calls, "ask").mockResolvedValue({ index: 1, answer });
+
+  expect((await ask("queues")).items).toMatchObject([FIXED_CAPACITY]);
+  expect((await ask("jobs", { queue: "old" })).queue).toMatchObject(FIXED_CAPACITY);
 });
 
 test("a schedule shows its next run, and runs now with its data", async () => {
@@ -322,6 +375,23 @@ test("the list of tables has machines and plain tables, also behind many other k
     { name: "users", tables: [] },
   ]);
   expect(isPartial).toBe(true);
+});
+
+test("the list of tables skips a family of keys whose values fill a read early", async () => {
+  const { ask } = await mounted();
+  const [keys, value] = [numbered("cache:", 1000), "x".repeat(3000)];
+  for (let at = 0; at < keys.length; at += 250)
+    await db.transaction({
+      then: keys.slice(at, at + 250).map((key) => ({ type: "put", key, value })),
+    });
+  const reading = vi.spyOn(db, "range");
+  onTestFinished(() => reading.mockRestore());
+
+  await ask("tables");
+
+  expect(reading.mock.calls.filter(([range]) => range?.start?.startsWith("cache:0"))).toHaveLength(
+    2,
+  );
 });
 
 test("rows have a column for each field, and only the beginnings of large values", async () => {

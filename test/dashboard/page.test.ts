@@ -161,6 +161,10 @@ test("the page shows a job with its data, progress, error and result, and retrie
   await page.getByRole("link", { name: "mail" }).click();
   await page.getByRole("link", { name: "order-7" }).click();
   for (const text of ["dead", "{ order: 7 }", "{ sent: 0 }", HTML]) await shows(text);
+  // Some logins refuse a request with the status 200.
+  await page.route(/do=retry-job/, (route) => route.fulfill({ json: { code: 401 } }), { times: 1 });
+  await page.getByRole("button", { name: "Retry" }).click();
+  await page.locator("#message.bad", { hasText: "does not answer (status 200)" }).waitFor();
   await page.getByRole("button", { name: "Retry" }).click();
   await shows("{ receipt: 42 }");
 

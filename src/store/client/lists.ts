@@ -143,7 +143,7 @@ export async function readPages<Item, Position>(
   return items.slice(0, limit);
 }
 
-function listedQueue(queue: QueueStatus): KvListedQueue {
+export function listedQueue(queue: QueueStatus): KvListedQueue {
   const { baseMs, maxMs, rateLimit, timeoutMs, keepJobs, keepBytes, keepMs, ...others } = queue;
   const keep = { jobs: keepJobs, bytes: keepBytes, ageMs: keepMs };
   const settings = { backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };

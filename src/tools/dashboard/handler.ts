@@ -27,7 +27,7 @@ export interface DashboardOptions {
   readonly allowChanges?: boolean | undefined;
   /** The views of the page, in this order. The handler refuses the requests of the others. Default: all four, beginning with `"queues"`. */
   readonly views?: readonly ("queues" | "schedules" | "tables" | "cluster")[] | undefined;
-  /** The origin of the page in the browser, such as `"http://admin.internal:8080"`. It is only needed without HTTPS, behind a proxy that changes `Host`. */
+  /** The origin of the page in the browser, such as `"http://admin.internal:8080"`. It is only needed if the page has no HTTPS and a proxy changes `Host`. */
   readonly origin?: string | undefined;
 }
 

@@ -5,6 +5,8 @@ import type { JobPriority, JobState, KvClient, KvJobInfo, KvValue } from "../../
 import { systemClock } from "../../raft/index.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { JobLookups } from "../../store/client/jobs/lookups.ts";
+import { listedQueue } from "../../store/client/lists.ts";
+import type { QueryForJobs } from "../../store/protocol/jobs.ts";
 import { holderOf } from "../../store/util/holders.ts";
 import type { Answers, JobLine, Page } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
@@ -19,9 +21,7 @@ const AFTER_EXACT_MS = 300;
 const MOVED_ON = "the state of the job has changed in the meantime";
 
 export function listQueues(client: KvClient, fields: Fields): Promise<Answers["queues"]> {
-  return listByName(fields, async (after, limit) => {
-    return (await callsOf(client).ask({ type: "queues", after, limit }, CALL)).answer.queues;
-  });
+  return listByName(fields, (after, limit) => readQueues(client, { after, limit }));
 }
 
 export function listSchedules(client: KvClient, fields: Fields): Promise<Answers["schedules"]> {
@@ -37,8 +37,7 @@ export function listSchedules(client: KvClient, fields: Fields): Promise<Answers
 export async function listJobs(client: KvClient, fields: Fields): Promise<Answers["jobs"]> {
   const name = fields.text("queue");
   const [state, search = "", after] = ["state", "search", "after"].map(fields.optional);
-  const query = { type: "queues", after: undefined, limit: 1, queue: name } as const;
-  const [queue] = (await callsOf(client).ask(query, CALL)).answer.queues;
+  const [queue] = await readQueues(client, { after: undefined, limit: 1, queue: name });
   const exact = search === "" ? undefined : await client.queue(name).get(search, CALL);
   const lookups = new JobLookups(partsOf(client).leases, name);
   const lists = state === undefined ? ALL_LISTS : [state as JobState];
@@ -56,7 +55,7 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   };
   const contains = matcherOf(search);
   const matches = (job: KvJobInfo): boolean =>
-    (job.id !== exact?.id || job.isSuperseded) &&
+    (job.id !== exact?.id || job.state !== exact.state || job.isSuperseded) &&
     [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
   const first = exact !== undefined && after === undefined ? [exact] : [];
   const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
@@ -140,6 +139,11 @@ export async function runSchedule(client: KvClient, { text }: Fields): Promise<s
 
 function callsOf(client: KvClient) {
   return partsOf(client).leases.calls;
+}
+
+async function readQueues(client: KvClient, selection: Omit<QueryForJobs<"queues">, "type">) {
+  const { answer } = await callsOf(client).ask({ type: "queues", ...selection }, CALL);
+  return answer.queues.map(listedQueue);
 }
 
 /** Returns a page of a list that is in order of its names. `search` selects the names that contain it. */

@@ -82,10 +82,14 @@ export async function answerChange(
     return { status: 200, json: { text } satisfies Outcome };
   } catch (error) {
     if (error instanceof Unchanged) return refusal(409, `Nothing was changed: ${error.message}.`);
-    const isOpen = isRaftError(error) && error.outcome === "unknown";
-    return failureOf(error, isOpen ? "The change may have been applied, or a part of it. " : "");
+    return failureOf(error, isRaftError(error) && error.outcome ? EFFECTS[error.outcome] : "");
   }
 }
+
+const EFFECTS = {
+  rejected: "Nothing was changed. ",
+  unknown: "The change may have been applied, or a part of it. ",
+};
 
 export function refusal(status: number, text: string): Answer {
   return { status, json: { text } satisfies Outcome };

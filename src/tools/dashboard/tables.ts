@@ -28,6 +28,7 @@ export async function listTables(client: KvClient): Promise<Answers["tables"]> {
   const plain = new Set<string>();
   let start: string | undefined = "";
   let hasSkipped = false;
+  let flatKeys = 0;
   while (start !== undefined && names.size <= MAX_GROUPS && mayRead()) {
     const { entries, next }: Probed = await client.range({ start, limit: PROBE }, CALL);
     for (const { key } of entries) {
@@ -35,8 +36,10 @@ export async function listTables(client: KvClient): Promise<Answers["tables"]> {
       if (rest.length > 0) names.add(name);
       if (rest.length === 1) plain.add(name);
     }
-    // A page without any table probably belongs to a large family of keys, such as "sess:". The search leaves out its rest.
-    const isFlat = next !== undefined && entries.length === PROBE && !entries.some(hasSlash);
+    // Many keys in a row without a table probably begin a large family, such as "sess:". The search skips its other keys.
+    flatKeys = entries.some(hasSlash) ? 0 : flatKeys + entries.length;
+    const isFlat = next !== undefined && flatKeys >= PROBE;
+    if (isFlat) flatKeys = 0;
     const family = isFlat ? /^\p{L}*./su : /^[^/]*\//;
     const prefix = family.exec(next ?? "")?.[0];
     hasSkipped ||= isFlat;
@@ -129,7 +132,5 @@ async function write(client: KvClient, fields: Fields, value: KvValue | undefine
   const options = { ...CALL, keepTtl: !isNew && value !== undefined };
   const { status } = await client.compareAndSet(fields.text("key"), expected, value, options);
   if (status === "ok") return;
-  throw new Unchanged(
-    isNew ? "the key exists already" : "another client has written the key in the meantime",
-  );
+  throw new Unchanged(isNew ? "the key exists already" : "the key has changed in the meantime");
 }

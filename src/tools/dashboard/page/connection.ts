@@ -86,7 +86,8 @@ async function send(query: string, options: RequestInit, doubt: string): Promise
   const answer: unknown = await response?.json().catch(() => {});
   if (options.signal?.reason?.name === "AbortError") throw options.signal.reason;
   const { text } = (answer ?? {}) as Partial<Outcome>;
-  if (response !== undefined && (response.ok ? answer !== undefined : typeof text === "string")) {
+  const isData = response?.ok === true && options.method !== "POST" && answer !== undefined;
+  if (response !== undefined && (isData || typeof text === "string")) {
     showConnection("live", settings.allowsChanges ? "Live" : "Live, read-only");
     if (response.ok) return answer;
     throw new Error(text);
