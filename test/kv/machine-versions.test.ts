@@ -4,9 +4,11 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { defineMachine } from "../../src/index.ts";
 import type { Machine } from "../../src/index.ts";
 import { MemoryDisk } from "../../src/raft/storage/memory.ts";
+import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { pause } from "../../src/raft/util/scope.ts";
 import { KvClient } from "../../src/store/client/client.ts";
 import { kvStore, storeOfBuild } from "../../src/store/member/kv-store.ts";
+import { plainCodec } from "../../src/store/state/record-codecs.ts";
 import { Cluster } from "../support/cluster.ts";
 import type { JournalOptions } from "../support/cluster.ts";
 import { seededRandom } from "../support/random.ts";
@@ -217,6 +219,28 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     expect(state.role).toBe("leader");
     expect(blocked).toBeGreaterThan(10);
     expect(blocked).toBeLessThan(35);
+  });
+
+  test("a leader does not hand over to a member in quarantine, which would hand back", async () => {
+    const { cluster, clock, db, done, deploy, lead } = await start([V1]);
+    await deploy("n2", [V2]);
+    await cluster.shutDown("n3");
+    const tables = memoryTables();
+    const store = storeOfBuild(2, { clock, machines: [V2], tables });
+    await cluster.boot("n3", undefined, store as unknown as JournalOptions);
+    await done(db.waitForVersion(V2));
+    await lead("n2");
+    tables.table("stray", plainCodec()).set("key", 1);
+    await done(db.verify());
+    await clock.advance(1000);
+    expect(cluster.node("n3").status().waitingFor).toContain("quorate repair n3");
+
+    await cluster.shutDown("n2");
+    await clock.advance(2000);
+    const { currentTerm } = cluster.node("n1").status();
+    await clock.advance(5000);
+
+    expect(cluster.node("n1").status()).toMatchObject({ role: "leader", currentTerm });
   });
 });
 

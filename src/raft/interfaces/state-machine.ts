@@ -289,7 +289,7 @@ export interface LedCluster {
 }
 
 /**
- * The voters that have responded to the leader within an election timeout, and the leader itself if it votes.
+ * The voters that have responded to the leader within an election timeout, and the leader itself if it votes. Those in quarantine are left out.
  *
  * @internal
  */

@@ -13,11 +13,13 @@ import { maySucceed } from "../../core/transfer.ts";
 import type { NodeId } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Voters } from "../../interfaces/state-machine.ts";
+import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
 import { format } from "../../util/check-options.ts";
 import { Call } from "../call.ts";
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
+import { verdictFor } from "../verification/verdict.ts";
 import type { Waiters } from "../call.ts";
 import { Scope } from "../../util/scope.ts";
 
@@ -32,6 +34,7 @@ type HandoverDriver = Pick<
   | "submitRead"
   | "proposals"
   | "members"
+  | "verifier"
 >;
 
 /** Election timeouts between two transfers to one voter that the state machine wants. A transfer that fails stops writes for one of them. */
@@ -87,6 +90,9 @@ export class Handover {
     for (const { id } of all) {
       const peer = id === options.id ? this.#settings : this.#driver.members.introductionOf(id);
       const heardAt = id === options.id ? now : (progress.get(id)?.heardAt ?? -Infinity);
+      // A member in quarantine runs no code for clients, and would give the leadership back.
+      if ((verdictFor(id, this.#driver.verifier.last)?.strikes ?? 0) >= QUARANTINE_STRIKES)
+        continue;
       if (peer !== undefined && now - heardAt < options.electionTimeoutMs)
         labels.set(id, peer.label ?? "");
     }
