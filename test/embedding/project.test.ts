@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { embed } from "../../src/index.ts";
+import { defineMachine, embed } from "../../src/index.ts";
 import type { Embedded } from "../../src/index.ts";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import { readNote } from "../../src/store/embed/notes.ts";
@@ -121,6 +121,19 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     expect(await db?.listSchedules()).toEqual([]);
     const [aside, ...others] = logger.text.match(/(?<=was moved to )[^,]+/g) ?? [];
     expect([readFileSync(join(aside ?? "", "guard")), others]).toEqual([guard, []]);
+  });
+
+  test("an unused one is moved aside although a version of a machine has come into force", async () => {
+    const { optionsOf } = await threeMembers();
+    const [{ data }, logger] = [optionsOf(1), new Lines()];
+    const shop = defineMachine("shop", { version: 1 });
+    const alone = await start({ data, machines: [shop] });
+    await alone.waitForVersion(shop);
+    await alone.close();
+
+    await start({ ...optionsOf(1), logger });
+
+    expect(logger.text).toContain("was moved to");
   });
 
   test.each<[string, (db: Embedded) => Promise<unknown>]>([

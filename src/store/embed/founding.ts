@@ -24,6 +24,7 @@ const UNUSED = "unused-";
 /** The commands that a service sends although it is not used. All others count as data, also those of later versions. */
 const IDLE: ReadonlySet<CommandType> = new Set([
   "format",
+  "raise-versions",
   "tick",
   "get",
   "grant-lease",
