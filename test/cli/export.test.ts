@@ -10,6 +10,8 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../src/index.ts";
 import type { KvClient } from "../../src/index.ts";
+import { partsOf } from "../../src/store/client/client.ts";
+import { scheduleCommand } from "../../src/store/client/jobs/schedules.ts";
 import { exportBackup, importFile } from "../../src/tools/admin/index.ts";
 import type { ExportCounts } from "../../src/tools/admin/index.ts";
 import {
@@ -154,6 +156,21 @@ test("jobs that wait for a key keep their order, even if they were added at the 
   expect(lines.map((line) => (JSON.parse(line) as { data: string }).data).join("")).toBe("dbeca");
 });
 
+test("data that is not one line of JSON is exported as a reader gets it, and forges no line", async () => {
+  const store = await startStore();
+  const { calls } = partsOf(store.db).leases;
+  const forged = '1}\n{"type":"key","key":"forged","value":1';
+  for (const [id, data] of Object.entries({ a: forged, b: '{\n"z": 1, "a": 2}' }))
+    await calls.call({ type: "enqueue", queue: "mail", id, data });
+  const schedule = scheduleCommand("daily", { everyMs: 86_400_000, queue: "mail" });
+  await calls.call({ ...schedule, data: forged });
+
+  const lines = await linesOf(store);
+
+  const data = lines.map((line) => JSON.stringify((JSON.parse(line) as { data: unknown }).data));
+  expect(data).toEqual([JSON.stringify(forged), '{"z":1,"a":2}', JSON.stringify(forged)]);
+});
+
 test("a backup of version 0.2.0 can be exported", async () => {
   const lines: string[] = [];
   const path = fileURLToPath(new URL("../formats/0.2.0/quorate.backup", import.meta.url));
@@ -189,6 +206,18 @@ test("an import that is interrupted goes on, and adds nothing again that has gon
   expect((await db.get("k0")).value).toBeUndefined();
   expect(await linesOf(store)).toHaveLength(1199);
   expect(await linesOf(store, "k119")).toHaveLength(11);
+});
+
+test("an import is rejected only as long as it has changed nothing", async () => {
+  const store = await startStore();
+  const { db } = store;
+  await db.queue("mail").configure({ maxWaiting: 1 });
+  await db.queue("mail").enqueue(1);
+  const job = { type: "job", queue: "mail", data: 1 };
+
+  const [full, partly] = [{ code: "RAFT_OVERLOADED", outcome: "rejected" }, { outcome: "unknown" }];
+  await expect(importFile(db, fileWith(store, [job]))).rejects.toMatchObject(full);
+  await expect(importFile(db, fileWith(store, [...keys(1), job]))).rejects.toMatchObject(partly);
 });
 
 test("an import keeps what exists unless it overwrites, and skips expired keys", async () => {

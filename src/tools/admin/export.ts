@@ -7,6 +7,7 @@ import { rejection } from "../../raft/errors.ts";
 import type { Backup } from "../../raft/interfaces/state-machine.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
+import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
 import { isInLine, SUCCESSOR } from "../../store/state/jobs/backlog.ts";
 import { letterKey } from "../../store/state/jobs/dead-letters.ts";
@@ -191,7 +192,11 @@ async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string
     const { cron, everyMs, timeZone, queue, overlap, catchUpMs, data } = decoded<Schedule>(bytes);
     const times = everyMs === undefined ? { cron, timeZone } : { everyMs };
     counts.schedules += 1;
-    yield lineOf({ type: "schedule", name, queue, ...times, overlap, catchUpMs }, "data", data);
+    yield lineOf(
+      { type: "schedule", name, queue, ...times, overlap, catchUpMs },
+      "data",
+      cleaned(data),
+    );
   }
 }
 
@@ -224,7 +229,12 @@ function jobLine(head: object, { data, key, priority, group, limits = {} }: JobC
   const { maxAttempts, baseMs, maxMs, timeoutMs: attemptTimeoutMs } = limits;
   const backoff = (baseMs ?? maxMs) === undefined ? undefined : { baseMs, maxMs };
   const options = { key, group, priority, maxAttempts, backoff, attemptTimeoutMs };
-  return lineOf({ ...head, ...options }, "data", data);
+  return lineOf({ ...head, ...options }, "data", cleaned(data));
+}
+
+/** Returns the data of a job as its readers get it. Members store any text, which could otherwise add lines of its own. */
+function cleaned(data: string): string {
+  return textOf("data", dataIn(data), { isSorted: false, maxLength: Infinity }) ?? "";
 }
 
 /** Adds a field whose value is JSON text already. */

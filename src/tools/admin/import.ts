@@ -53,7 +53,8 @@ interface Item {
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if it has a newer version of a machine than the cluster. Otherwise rejects like a write: then call it again.
+ * incomplete, or if it has a newer version of a machine than the cluster. Otherwise rejects like a write: then call it again. The `outcome`
+ * is `"unknown"` if a part was imported.
  */
 export async function importFile(
   db: KvClient,
@@ -74,28 +75,37 @@ export async function importFile(
     deadLetters: 0,
   };
   const job = { db, overwrite, counts, name: `_import/${await hashOf(path)}` };
-  let [batch, bytes] = [[] as Item[], 0];
-  for await (const line of linesIn(path)) {
-    const item = itemOf(line);
-    const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
-    if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
-      await write(job, batch);
-      [batch, bytes] = [[], 0];
-      onProgress?.(line.number - 1, lines);
+  try {
+    let [batch, bytes] = [[] as Item[], 0];
+    for await (const line of linesIn(path)) {
+      const item = itemOf(line);
+      const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
+      if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
+        await write(job, batch);
+        [batch, bytes] = [[], 0];
+        onProgress?.(line.number - 1, lines);
+      }
+      if (line.type === "schedule") {
+        const [name, options] = scheduleIn(line);
+        const isKept = !overwrite && schedules.has(name);
+        if (!isKept) await db.schedule(name, options);
+        counts[isKept ? "kept" : "schedules"] += 1;
+      } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
+        counts.deadLetters += 1;
+      else if (item !== undefined) {
+        batch.push(item);
+        bytes += line.bytes.length;
+      } else if (line.type === "end") return counts;
     }
-    if (line.type === "schedule") {
-      const [name, options] = scheduleIn(line);
-      const isKept = !overwrite && schedules.has(name);
-      if (!isKept) await db.schedule(name, options);
-      counts[isKept ? "kept" : "schedules"] += 1;
-    } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
-      counts.deadLetters += 1;
-    else if (item !== undefined) {
-      batch.push(item);
-      bytes += line.bytes.length;
-    } else if (line.type === "end") return counts;
+    throw new RaftError(
+      "RAFT_STORAGE_FAILED",
+      `${path} is a pipe, or has changed during the import`,
+    );
+  } catch (cause) {
+    if (counts.keys + counts.jobs + counts.schedules === 0 || !isRaftError(cause)) throw cause;
+    const text = `a part of the file was imported, but then: ${cause.message}`;
+    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
   }
-  throw new RaftError("RAFT_STORAGE_FAILED", `${path} is a pipe, or has changed during the import`);
 }
 
 /** Returns the versions in the header, and the number of the last line. */
