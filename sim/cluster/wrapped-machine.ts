@@ -7,11 +7,11 @@ import { whenDiskIsFull } from "../../src/raft/interfaces/state-machine.ts";
 export function wrapped<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
 ): StateMachine<Result, Query, Answer> {
-  const { name, formatVersion, label, durable, stopsEarly } = machine;
+  const { name, formatVersion, handshakeLabel, durable, stopsEarly } = machine;
   return {
     name,
     formatVersion,
-    label,
+    handshakeLabel,
     durable,
     stopsEarly,
     apply: (commands, maxBytes) => machine.apply(commands, maxBytes),

@@ -116,6 +116,10 @@ const MALFORMED: readonly (readonly [changes: object, ...mentions: string[]])[] 
     "stateMachine",
     "which lacks restore",
   ],
+  [
+    { stateMachine: Object.assign(new Journal(), { records: new Map() }) },
+    "stateMachine.records must be a function",
+  ],
   [{ storage: "data" }, "storage must be an object with the methods open", 'not "data"'],
   [{ transport: undefined }, "transport must be an object with the methods", "undefined"],
   [

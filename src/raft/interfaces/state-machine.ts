@@ -101,7 +101,7 @@ export interface StateMachine<
    *
    * @internal
    */
-  readonly label?: string | undefined;
+  readonly handshakeLabel?: string | undefined;
   /**
    * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default they are equal. Only
    * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
@@ -294,7 +294,7 @@ export interface LedCluster {
  * @internal
  */
 export interface Voters {
-  /** The `label` of the state machine of each, or `""` if it has none. */
+  /** The `handshakeLabel` of the state machine of each, or `""` if it has none. */
   readonly labels: readonly string[];
   /** Whether no voter is missing. */
   readonly areAllHere: boolean;

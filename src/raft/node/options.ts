@@ -18,6 +18,7 @@ import {
   memberName,
   must,
   oneOf,
+  optional,
   spreadGroupsIn,
   throwIfInvalid,
   validateOptions,
@@ -210,6 +211,7 @@ const rules: Rules = {
   stateMachine: (name, value) => [
     ...hasMethods(...stateMachineMethods)(name, value),
     ...(isObject(value) && value.name !== undefined ? identifier(`${name}.name`, value.name) : []),
+    ...(isObject(value) ? optional(anyFunction)(`${name}.records`, value.records) : []),
     ...(isObject(value) && value.formatVersion !== undefined
       ? count(`${name}.formatVersion`, value.formatVersion)
       : []),
@@ -298,7 +300,7 @@ export function settingsOf<Result, Query, Answer>(
     stateMachine: options.stateMachine,
     stateMachineName: options.stateMachine.name ?? UNNAMED,
     formatVersion: options.stateMachine.formatVersion ?? 1,
-    label: options.stateMachine.label,
+    label: options.stateMachine.handshakeLabel,
     whileLeading: options.whileLeading ?? (() => undefined),
     storage: options.storage,
     transport: options.transport,

@@ -51,6 +51,7 @@ import {
   checkOptions,
   hasMethods,
   integer,
+  optional,
   throwIfInvalid,
   withDefaults,
 } from "../util/check-options.ts";
@@ -160,7 +161,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly name: string | undefined;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number | undefined;
-  readonly label: string | undefined;
+  readonly handshakeLabel: string | undefined;
   readonly stamper: StateMachine["stamper"];
   readonly stopsEarly: boolean;
   readonly records: StateMachine["records"];
@@ -184,6 +185,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     bounds: Bounds,
   ) {
     throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
+    throwIfInvalid(optional(anyFunction)("stateMachine.records", machine.records));
     checkOptions(options, {
       ...sessionRules,
       keep: anyFunction,
@@ -211,7 +213,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     this.#timeline = timeline;
     this.#marks = savedMarksIn(this.#tables);
     this.formatVersion = machine.formatVersion;
-    this.label = machine.label;
+    this.handshakeLabel = machine.handshakeLabel;
     this.stamper =
       machine.stamper && ((term, origin) => forSessions(machine.stamper?.(term, origin)));
     const records = machine.records?.bind(machine);

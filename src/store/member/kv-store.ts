@@ -114,7 +114,7 @@ export function storeOfBuild(
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
   const machine = new KvMachine(tables, { formatVersion, clock, bounds });
   const deployment = new Deployment(machines, machine);
-  machine.label = deployment.label;
+  machine.handshakeLabel = deployment.label;
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },

@@ -130,7 +130,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   readonly name: string = STORE_NAME;
   readonly durable: DurableState | undefined;
   readonly formatVersion: number;
-  label: string | undefined;
+  handshakeLabel: string | undefined;
   // The replicated state.
   readonly versions: VersionsInForce;
   readonly #tables: UndoableTables;
