@@ -51,18 +51,25 @@ export class GuidedSearch {
 /** Generates a schedule for a short run without a liveness phase. */
 export function shortSchedule(seed: number, options: GenerateOptions): Schedule {
   const { profile = "default", durationMs = 2000 } = options;
-  const schedule = generate(seed, {
+  // The search is about Raft. Busy services and deployments would make its runs ten times as long.
+  const { servicesReadEveryMs: _, ...schedule } = generate(seed, {
     profile,
     nodes: options.nodes ?? 4,
     operationsPerSecond: options.operationsPerSecond ?? 2,
     durationMs: LEAD_MS + durationMs,
+    mayDeploy: false,
   });
+  const isPatient = schedule.raft.leaderGraceMs !== undefined;
   return {
     ...windowOf(schedule, LEAD_MS, LEAD_MS + durationMs),
     // There is no time to grow first.
     ...(schedule.founders === undefined ? {} : { founders: schedule.nodes }),
     liveness: false,
-    raft: { ...schedule.raft, ...TIMES },
+    raft: {
+      ...schedule.raft,
+      ...TIMES,
+      ...(isPatient && { leaderGraceMs: TIMES.electionTimeoutMs }),
+    },
     network: { ...schedule.network, ...DELAYS },
   };
 }

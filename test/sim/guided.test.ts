@@ -40,6 +40,14 @@ test("a guided search with the same seed makes the same runs, and the file of a 
   }
 }, 60_000);
 
+test("a short schedule has options that a member accepts, and no service that reads all the time", () => {
+  for (let first = 1; first <= 100; first += 1) {
+    const { raft, servicesReadEveryMs } = shortSchedule(first, { profile: "members" });
+    expect(raft.leaderGraceMs ?? 0).toBeLessThanOrEqual(raft.electionTimeoutMs ?? 0);
+    expect(servicesReadEveryMs).toBeUndefined();
+  }
+});
+
 describe("a corpus", () => {
   const schedule = shortSchedule(1, OPTIONS);
 
