@@ -222,7 +222,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
     await this.close();
   }
 
-  /** `repetition`: the request of an attempt after one that may have taken effect. */
+  /** Requests a membership change. A retry sends `repetition` instead of `request` if an earlier attempt may have taken effect. */
   #changeMembers(
     request: MemberRequest,
     options: CallOptions | undefined,

@@ -73,7 +73,7 @@ export class Endpoints {
   #current: string;
   /** The addresses that the client has left since a request was last executed. */
   readonly #tried = new Set<string>();
-  /** The address that was last chosen in turn. */
+  /** The address that the round robin chose last. */
   #last: string;
   /** The last leader that was named by a node. */
   #leader: LeaderHint | undefined;

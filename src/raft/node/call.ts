@@ -160,7 +160,10 @@ export class Waiters {
   }
 }
 
-/** Calls `start` and settles like its result, or rejects with `RAFT_ABORTED` when `signal` aborts. Work that has begun goes on, with this outcome. */
+/**
+ * Calls `start` and settles like its result, or rejects with `RAFT_ABORTED` when `signal` aborts. An abort does not stop work that has
+ * begun, so the error then reports `outcome`.
+ */
 export function abortable<Value>(
   start: () => Promise<Value>,
   signal: AbortSignal | undefined,

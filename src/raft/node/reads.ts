@@ -37,11 +37,11 @@ export interface Read<Query, Answer> {
 
 /** Code that reads by the read lease of this member (`core/lease.ts`). Its methods must not throw. */
 export interface LeaseHolder {
-  /** Returns whether it wants a read lease at this time. */
+  /** Returns whether the holder wants a read lease at `now`. */
   isReading(now: number): boolean;
   /** Called in each turn, before the write starts. No other member knows yet that this one has its entries. */
   onTurn(state: Readonly<RaftState>, write: Write | undefined): void;
-  /** Says that no state up to this index may be used any more: it is wrong, or the member has stopped. */
+  /** Called when the state up to `index` must no longer be used, because it is wrong or the member has stopped. */
   onInvalid(index: LogIndex): void;
 }
 
@@ -76,7 +76,7 @@ export class Reads<Query, Answer> {
   readonly #running = new Set<Read<Query, Answer>>();
   /** Number of reads without an answer, except those that wait or have waited for a change. */
   #size = 0;
-  /** Those other reads, each with its last `Wait`. */
+  /** Reads that wait or have waited for a change, each with its last `Wait`. */
   readonly #waiting = new Map<Read<Query, Answer>, Wait>();
   #woken: { readonly read: Read<Query, Answer>; readonly answer: (() => unknown) | undefined }[] =
     [];

@@ -23,7 +23,7 @@ const JUMP_MS = TOLERANCE_MS / 4;
 const ASK_EVERY_MS = 1000;
 const READING_LIFE_MS = 5 * ASK_EVERY_MS;
 
-/** The range of milliseconds by which a clock is ahead of the own one. It is as wide as the round trip was long. */
+/** Minimum and maximum by which a member's clock is ahead of the local clock, in milliseconds. They differ by the round-trip time. */
 interface Reading {
   readonly min: number;
   readonly max: number;
@@ -37,9 +37,9 @@ export class WallClocks {
   readonly #state: Readonly<RaftState>;
   readonly #isUsed: boolean;
   readonly #readings = new Map<NodeId, Reading>();
-  /** The own wall clock minus the monotonic one. `undefined` before the first look. */
+  /** The local wall clock minus the monotonic clock. `undefined` until the clocks are first read. */
   #offset: number | undefined;
-  /** The agreed time minus the own wall clock. `undefined` if the clocks do not agree. */
+  /** The agreed time minus the local wall clock. `undefined` if the clocks do not agree. */
   #correction: number | undefined;
   /** Whether `#correction` is out of date until a majority has answered. */
   #isComparing = true;
@@ -55,7 +55,7 @@ export class WallClocks {
     this.#readings.set(settings.raft.id, OWN);
   }
 
-  /** Whether this member leads, and must hear the time of a majority before it proposes anything. It takes one round trip. */
+  /** Whether this member is a leader that cannot propose yet, because it waits one round trip for the clock readings of a majority. */
   get isAwaited(): boolean {
     return this.#isUsed && this.#isComparing && this.#state.leadership !== undefined;
   }
@@ -80,7 +80,10 @@ export class WallClocks {
     return Math.round(this.#offset + this.#correction + startedAt - clusterTimeAtStart);
   }
 
-  /** Returns the milliseconds by which a member's clock is ahead, if it disagrees: with the majority, or without one, with this member. */
+  /**
+   * Returns by how many milliseconds a member's clock is ahead of the agreed time, or `undefined` if it is close or unknown. Without
+   * an agreed time, compares with the local clock.
+   */
   errorOf(id: NodeId): number | undefined {
     const reading = this.#isComparing ? undefined : this.#readings.get(id);
     const correction = this.#correction ?? 0;

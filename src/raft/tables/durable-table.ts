@@ -159,7 +159,7 @@ export class DurableTable<Value> implements Table<Value> {
     this.#cache.clear();
   }
 
-  /** Counts a change in memory that replaces another one, and removes its record from the cache. */
+  /** Updates the memory usage when `value` replaces `former` as the pending change of a key, and removes the key from the cache. */
   #onChange(
     key: string,
     former: Value | typeof DELETED | undefined,
@@ -293,7 +293,7 @@ class Cache<Value> {
   readonly #usage: Usage;
   /** Values that were used since the last call of `age`. */
   #recent = new Map<string, Sized<Value>>();
-  /** The values before those. The next call forgets them. */
+  /** Values that were last used before that call. The next call of `age` drops them. */
   #former = new Map<string, Sized<Value>>();
 
   constructor(usage: Usage) {

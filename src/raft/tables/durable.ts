@@ -412,7 +412,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return new Promise((resolve) => this.#clock.defer(resolve));
   }
 
-  /** Applies the changes in memory to the records of all tables, as they are when the first page is requested. */
+  /** Merges the in-memory changes of all tables into the stored records. Uses the changes that exist when the first page is requested. */
   async *#withChanges<Value>(
     stored: AsyncIterable<readonly Entry<Value>[]>,
   ): AsyncGenerator<readonly Entry<Value | Uint8Array>[]> {

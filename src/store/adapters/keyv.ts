@@ -34,9 +34,12 @@ export interface KeyvStore {
 
 interface Entry {
   readonly value: unknown;
-  /** Only if the key of the store differs from it. */
+  /** The key that Keyv passed. Set only if the entry is stored under a different key. */
   readonly key?: string | undefined;
-  /** Keyv deletes an entry that is overdue by its own clock, and with it a value that another process has just stored. So it gets none after this time. */
+  /**
+   * Time after which the adapter hides the entry from Keyv. If Keyv saw an expired entry, it would delete the key, even if another
+   * process had just stored a new value there.
+   */
   readonly hiddenAt?: number | undefined;
 }
 

@@ -102,7 +102,7 @@ export function socketIoAdapter<Adapter>(
       await hub.delete(this);
     }
 
-    /** The base class waits for this before it serves its own clients, and ignores errors. */
+    /** Sends a message to the other servers. The base class awaits this method before it serves its own clients, and ignores errors. */
     async doPublish(message: unknown): Promise<void> {
       hub.send(this, message);
       // A listener of "disconnect" can run after `close`. Its packet makes the other servers count this one again, and wait for its answers.

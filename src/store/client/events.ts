@@ -12,7 +12,7 @@ export class Events<Event> implements AsyncIterableIterator<Event, undefined> {
   readonly #ending = new AbortController();
   readonly #events: AsyncGenerator<Event, undefined>;
 
-  /** `closing` aborts when the client is closed. The calls of the generator must end when the signal that it gets aborts. */
+  /** `closing` aborts when the client is closed. `generate` must cancel its pending calls when `ending` aborts. */
   constructor(
     closing: AbortSignal,
     signal: AbortSignal | undefined,

@@ -419,7 +419,7 @@ export class ClientLease {
     }
   }
 
-  /** Ends a lease that was given up. Until then, its locks and keys would remain for up to a TTL after the cluster is back. */
+  /** Ends a lease that the client has given up. Otherwise its locks and keys would remain for up to one TTL after the cluster is back. */
   async #end(): Promise<void> {
     // This use never ends, so there is no second call.
     this.#uses += 1;

@@ -63,8 +63,9 @@ export interface EmbedOptions
   /** Whether the member asks to be added if the peers have a cluster without it. Default `false`. */
   readonly join?: boolean | undefined;
   /**
-   * The URL or the path of a module, such as `new URL("./shop.js", import.meta.url)` or `require.resolve("./shop")`. A relative path begins
-   * in the working directory. The member uses all machines that the module exports. With `thread: false`, also a list of machines.
+   * The URL or the path of the module that exports the machines, such as `new URL("./shop.js", import.meta.url)` or
+   * `require.resolve("./shop")`. A relative path is resolved against the working directory. The member uses all exported machines.
+   * With `thread: false`, you can pass a list of machines instead.
    */
   readonly machines?: URL | Machines | undefined;
   /**

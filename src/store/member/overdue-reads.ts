@@ -9,7 +9,7 @@ import { Wait } from "../../raft/interfaces/waiting.ts";
 import type { Expiries } from "../state/keys.ts";
 import type { Scans } from "./scans.ts";
 
-/** A read that waits looks again after this number of milliseconds, because the clock may have been wrong. */
+/** Interval at which a delayed read checks its keys again, because the clock may have been wrong. */
 const RECHECK_MS = 100;
 
 /** The keys that a read can return. */
@@ -21,7 +21,7 @@ export class OverdueReads {
   readonly #expiries: Expiries;
   readonly #scans: Scans;
   readonly #clock: Clock;
-  /** The reads that wait, each with the function that looks again. */
+  /** The delayed reads, each with the function that checks its keys again. */
   readonly #waiting = new Map<Wait, () => unknown>();
   #timer: Timer | undefined;
 
@@ -32,8 +32,8 @@ export class OverdueReads {
   }
 
   /**
-   * Calls `answer` when none of the keys is overdue. Only the keys count that were overdue at `startTime`. Otherwise a range of keys that
-   * expire all the time would never be answered.
+   * Calls `answer` when none of the keys is overdue. Ignores keys that become overdue after `startTime`. Otherwise a read of a range
+   * in which keys expire all the time would never be answered.
    */
   answer<Answer>(
     keys: ReadKeys,
@@ -56,7 +56,7 @@ export class OverdueReads {
     });
   }
 
-  /** Lets all reads look again. Must be called when keys have expired. */
+  /** Makes all delayed reads check their keys again. Must be called when keys have expired. */
   wake(): void {
     if (this.#waiting.size === 0) return;
     for (const [wait, again] of this.#waiting) wait.wake(again);

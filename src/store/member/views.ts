@@ -16,9 +16,9 @@ const KEPT_KEY_LENGTH = 48;
 
 export class Views {
   readonly #table: Keys["table"];
-  /** The open views, the oldest first. Each has the value of `#keptLength` from its start. */
+  /** The open views, oldest first, each with the value that `#keptLength` had when the view was opened. */
   readonly #open = new Map<View, number>();
-  /** Total length of all that views have kept so far. */
+  /** Total length of the keys and values that views have kept so far. */
   #keptLength = 0;
   readonly #maxLength: number;
   /** The last view of each machine. Queries share it until a key changes. */

@@ -393,9 +393,12 @@ export const jobQueries = {
     /** Whether the answer waits for the next dead letter if there are none. */
     wait: trueOrFalse,
   },
-  /** Asks for the queues after a name, in order of their names, or only for one `queue`. */
+  /** Asks for a page of queues, sorted by name. The page starts after the name `after`. With `queue`, asks only for that queue. */
   queues: { after: optional(queueRule), limit, queue: optional(queueRule) },
-  /** Asks for the jobs of a queue in a state, or else for all that are waiting, delayed or running. `after` is `next` of the previous answer. */
+  /**
+   * Asks for a page of the jobs of a queue that are in `state`. Without `state`, asks for the waiting, delayed and running jobs.
+   * `after` is the `next` field of the previous answer.
+   */
   jobs: {
     queue: queueRule,
     after: optional(jobIdRule),
@@ -404,9 +407,12 @@ export const jobQueries = {
   },
   /** Asks for the job with an id. With `since` of an earlier answer, waits until that job or a later one with its id has ended. */
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
-  /** Asks for the schedules after a name, in order of their names, or only for the one with this `name`. Members of version 0.2.0 ignore `name`. */
+  /**
+   * Asks for a page of schedules, sorted by name. The page starts after the name `after`. With `name`, asks only for that schedule.
+   * Members of version 0.2.0 ignore `name`.
+   */
   schedules: { after: optional(queueRule), limit, name: optional(queueRule) },
-  /** Asks for the subscriptions of the topics after a name, in order of these names. There are no more if the answer is empty. */
+  /** Asks for a page of subscriptions, sorted by topic. The page starts after the topic `after`. An empty answer marks the end. */
   subscriptions: { after: optional(queueRule) },
 };
 

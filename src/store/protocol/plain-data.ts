@@ -145,7 +145,10 @@ export function dateIn(text: unknown): Date | undefined {
   return isValidDate(date) && dateAt(day).getUTCDate() === Number(day.slice(-2)) ? date : undefined;
 }
 
-/** Returns the date for which an object of parsed JSON stands, if it has that form. Throws a `SyntaxError` if the date is invalid. */
+/**
+ * Returns the date that a parsed JSON object encodes, or `undefined` if the object is not an encoded date. Throws a `SyntaxError` if
+ * the date is invalid.
+ */
 export function dateFor(item: Readonly<Record<string, unknown>>): Date | undefined {
   if (item[BYTES] !== null || !("$date" in item)) return undefined;
   const date = dateIn(item["$date"]);

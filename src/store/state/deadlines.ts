@@ -11,7 +11,7 @@ export interface Deadline {
   readonly id: string;
 }
 
-/** Number of digits of every safe integer, with leading zeros. */
+/** Times are padded with zeros to this number of digits, which is enough for every safe integer. */
 const TIME_DIGITS = 16;
 
 export class Deadlines {

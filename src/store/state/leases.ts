@@ -240,7 +240,7 @@ export function hasNumber(set: NumberSet, number: number): boolean {
   return set.findIndex((bound) => bound > number) % 2 === 1;
 }
 
-/** Returns the set with the numbers from `start` to before `end`. */
+/** Returns a copy of the set that also contains the numbers from `start` (inclusive) to `end` (exclusive). */
 export function withNumbers(set: NumberSet, start: number, end: number): NumberSet {
   // Usually, the last range becomes longer.
   if (start === set.at(-1) && end > start) return [...set.slice(0, -1), end];

@@ -48,7 +48,7 @@ export class UndoableTables implements Tables {
     return new UndoableTable(this.#log.add(name, codec), this.#log);
   }
 
-  /** Returns a table whose records are changed in place until `save` is called. `copy` returns a copy of a record that can be changed. */
+  /** Returns a table whose records are edited as drafts: mutable copies that `save` writes back. `copy` creates the draft of a record. */
   drafts<Value extends object>(
     name: string,
     codec: ValueCodec<Value>,
@@ -59,7 +59,7 @@ export class UndoableTables implements Tables {
     return drafts;
   }
 
-  /** Returns a set for names that a command must look at before it ends. `table` is the name of a table for those that do not fit into memory. */
+  /** Returns a set of names that a command must process before it ends. Names that do not fit into memory go to `table`. */
   agenda(table: string): Agenda {
     return new Agenda(this.#tables.table(table, keyOnlyCodec), this.bounds.agendaNames);
   }
@@ -75,7 +75,10 @@ export class UndoableTables implements Tables {
     this.#open.count = 0;
   }
 
-  /** Frees memory if necessary, and then returns a promise for which the caller must wait. The caller must hold no draft, because they may be saved. */
+  /**
+   * Frees memory if necessary. In that case it returns a promise, which the caller must await. The caller must not hold a draft,
+   * because drafts may be saved.
+   */
   makeRoom(): Promise<void> | undefined {
     if (this.#open.count > this.bounds.drafts) this.save();
     const { memory } = this.#tables;
@@ -105,7 +108,7 @@ export class UndoableTables implements Tables {
     return this.#tables.restore(chunks);
   }
 
-  /** Runs steps that change the tables. If they return false, undoes their changes. The caller must hold no draft. */
+  /** Runs steps that change the tables. If they return false, undoes their changes. The caller must not hold a draft. */
   *attempt(change: Steps<boolean>): Steps {
     this.save();
     this.#log.begin();

@@ -12,7 +12,7 @@ export const EXPORT_FORMAT = 1;
 /** The keys in which the commands note their progress. They are not exported. */
 export const OWN_KEYS: RegExp = /^_import\/|^_backup$/;
 
-/** A value of 1 MiB can be six times as long as JSON text. */
+/** Maximum size of a line. A value of 1 MiB can grow to 6 MiB when it is encoded as JSON. */
 const MAX_LINE_BYTES = 8 * 2 ** 20;
 
 /** The numbers of the lines of an export, and of the things that it leaves out: keys of leases, locks, and sagas that have started a step. */

@@ -61,8 +61,8 @@ export class Snapshots {
   readonly #latecomers = new Map<NodeId, Latecomer>();
   readonly #lostState: LostState;
   /**
-   * Complete snapshots in the storage. A new one is added when it is reported to the core. `settle` runs at the end of the
-   * next turn, when the core has decided about it.
+   * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
+   * or refused the snapshot before `settle` deletes the unused ones.
    */
   readonly #kept = new Set<string>();
   /** The snapshot that is current on disk, then those that the storage is making current, oldest first. */

@@ -289,7 +289,7 @@ function entryFor({ from: { bytes }, command }: Call, effects: KvCommand<"effect
   return withPayload(bytes, sender ? attributed(payload, sender.name, sender.isOperator) : payload);
 }
 
-/** Returns the status of the entry at `index`, or `undefined` if the session has not executed it, for example because it is a copy. */
+/** Returns the status of the entry at `index`, or `undefined` if the session did not execute the entry, for example a duplicate. */
 function statusOfOwn(outcome: SessionResult<KvResult>, index: LogIndex): string | undefined {
   return outcome.type === "applied" && outcome.index === index ? outcome.result.status : undefined;
 }

@@ -26,10 +26,13 @@ export const TURN_MS = 10;
 /** A task that takes longer is logged. This is the default interval of heartbeats. */
 export const SLOW_MS = 50;
 
-/** After its limit, a task gets an error from each read and write. So it is interrupted in its own code, not in that of the tables. */
+/**
+ * Extra time before a task that has exceeded its limit is interrupted. During this time each read and write throws, so the
+ * interruption hits the code of the task and not the code of the tables.
+ */
 const GRACE_MS = 20;
 
-/** After a slow turn, no task runs for this part of its duration. Otherwise, the slow turns of commands and queries add up. */
+/** Length of the pause after a slow turn, as a fraction of that turn. Without it, the slow turns of commands and queries would add up. */
 const REST = 0.2;
 
 const IDLE =

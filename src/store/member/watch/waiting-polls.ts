@@ -86,7 +86,7 @@ export class WaitingPolls {
     return wait;
   }
 
-  /** Notes that the last one of the recent changes concerns this key. */
+  /** Notifies the polls that watch `key`. Call it right after the change of this key was added to the recent changes. */
   onChange(key: string): void {
     if (this.#groups.size === 0) return;
     this.#notify(this.#byKey.get(key));

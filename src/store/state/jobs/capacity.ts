@@ -36,7 +36,7 @@ export class Capacities {
     this.#ready = new ReadyJobs(records);
   }
 
-  /** Changes the limits that are given, if the queue exists and has any. `null` selects the default. The caller must hold no draft. */
+  /** Changes the limits that are given, if the queue exists and has any. `null` selects the default. The caller must not hold a draft. */
   async change(name: string, changes: Changes): Promise<void> {
     const { queues, deadGroups } = this.#records;
     const queue = queues.open(name);

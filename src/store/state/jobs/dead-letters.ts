@@ -156,7 +156,7 @@ export class DeadLetters {
     this.#capacities.countDead(queue, group, -1);
   }
 
-  /** Deletes all dead letters with this id. `open` returns the record of their queue. The caller must hold no draft. */
+  /** Deletes all dead letters with this id. `open` returns the record of their queue. The caller must not hold a draft. */
   *deleteAll(open: () => Queue, id: string): Steps {
     const { name } = open();
     const jobKey = keyOfJob(name, id);

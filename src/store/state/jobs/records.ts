@@ -58,9 +58,9 @@ export interface Hold {
   readonly worker: string;
   /** Number of jobs that the process still runs. Not used after the suspect has started. */
   readonly running: number;
-  /** The claim on the suspect, after it has started. */
+  /** The worker's claim on the suspect job. `undefined` until that job has started. */
   readonly claim: number | undefined;
-  /** Cluster time in milliseconds at which the wait for the other jobs ends, or the wait for the suspect. */
+  /** Cluster time in milliseconds at which the queue stops waiting for the other jobs or, after they have ended, for the suspect. */
   readonly until: number;
 }
 

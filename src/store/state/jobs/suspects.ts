@@ -77,7 +77,10 @@ export class Suspects {
     else yield* assign(name);
   }
 
-  /** Holds a process, starts a suspect in it, or lets it go. Returns false if the queue must wait. The caller must hold no draft. */
+  /**
+   * Takes one step: holds a process, starts a suspect in the held process, or releases the process. Returns false if the queue must
+   * wait. The caller must not hold a draft.
+   */
   *#step(name: string, time: number): Steps<boolean> {
     const queue = this.#context.records.queues.linked(name);
     const { hold } = queue;
@@ -112,7 +115,7 @@ export class Suspects {
     this.#context.records.queues.linked(name).hold = { worker, running, claim: undefined, until };
   }
 
-  /** Returns whether a queue still waits for the other jobs of the process, or for its suspect. */
+  /** Returns whether the queue must keep waiting for the held process to finish its other jobs or, after that, the suspect. */
   #waits({ suspects }: Queue, hold: Hold, time: number): boolean {
     if (time >= hold.until) return false;
     if (hold.claim !== undefined) return this.#workers.jobOf(hold.worker, hold.claim) !== undefined;

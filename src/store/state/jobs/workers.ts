@@ -128,14 +128,17 @@ export class Workers {
     return { queue, jobKey };
   }
 
-  /** Returns the number of jobs that all workers of a lease run. The caller must hold no draft. */
+  /** Returns the number of jobs that all workers of a lease run. The caller must not hold a draft. */
   async countJobs(lease: LogIndex): Promise<number> {
     let count = 0;
     for await (const [, { jobs }] of this.#workersOf(lease)) count += jobs.length;
     return count;
   }
 
-  /** Gives no more jobs to the workers of a lease, or ends this if `heldBy` is `undefined`. The caller must hold no draft. */
+  /**
+   * Reserves the workers of a lease for the queue `heldBy`, so that they get no further jobs. `undefined` releases them. The caller
+   * must not hold a draft.
+   */
   async hold(lease: LogIndex, heldBy: string | undefined): Promise<void> {
     const { leases, tables, touched } = this.#context;
     leases.setHeldBy(lease, heldBy);

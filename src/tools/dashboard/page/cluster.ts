@@ -12,14 +12,14 @@ import { showTwoPhase } from "./two-phase.ts";
 /** Interval at which the state is read. On a local cluster, the user wants to see the effect of each click at once. */
 const INTERVAL_MS = { local: 500, other: 1000 };
 
-/** The server has the state in its memory. Only the first answer waits for members, for two or three seconds. */
+/** Timeout of a request for the state. The server answers from memory, but its first answer waits two or three seconds for the members. */
 const TIMEOUT_MS = 5000;
 
 const period = findAs(HTMLSelectElement, "#period");
 
 let latest: DashboardState | undefined;
 
-/** Shows each new state, until the result is called. */
+/** Shows each new state. Returns a function that stops the updates. */
 export function followCluster(): () => void {
   find("#cluster").hidden = latest === undefined;
   const stop = repeat(async (signal) => {
