@@ -136,7 +136,7 @@ function shardOf(seed: number, runs: number, text = "1/1"): Pick<Options, "seed"
   return { seed: seed + endOf(number - 1), runs: endOf(number) - endOf(number - 1) };
 }
 
-function profileOf(text: string): Profile {
+export function profileOf(text: string): Profile {
   const profile = PROFILES.find((name) => name === text);
   if (profile !== undefined) return profile;
   throw new RangeError(

@@ -7,6 +7,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { messageOf } from "../../src/raft/errors.ts";
+import { profileOf } from "../command-line.ts";
 import { removeScratch, scratchFolder } from "../util/scratch.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../util/parse-integer.ts";
 import { build, takeSources } from "./build.ts";
@@ -23,6 +24,7 @@ import type { Verdict } from "./table.ts";
 const USAGE = `usage: npm run mutants -- [options]
 
   --only ID,ID    run only these mutants
+  --profile NAME  profile of the simulator (the one that the mutant names, or default)
   --seeds N       maximum number of seeds per mutant (2000); the guided search makes 25 short runs instead of each
   --seconds N     maximum real time per mutant (1800)
   --workers N     number of threads (${DEFAULT_WORKERS})
@@ -34,6 +36,7 @@ const USAGE = `usage: npm run mutants -- [options]
 
 interface Options extends Budget {
   readonly only: readonly string[];
+  readonly profile: string | undefined;
   readonly assertions: boolean;
   readonly explore: boolean;
   readonly shrink: number;
@@ -57,6 +60,8 @@ async function main(args: readonly string[]): Promise<number> {
     options = optionsFrom(args);
     const all = readMutants(join(project, "test", "mutants"));
     mutants = chosen(options.explore ? all.filter(isExplorable) : all, options.only);
+    const { profile } = options;
+    if (profile !== undefined) mutants = mutants.map((mutant) => ({ ...mutant, profile }));
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\nTry "npm run mutants -- --help".\n`);
     return 2;
@@ -126,6 +131,7 @@ function optionsFrom(args: readonly string[]): Options {
     args: [...args],
     options: {
       only: { type: "string", multiple: true, default: [] },
+      profile: { type: "string" },
       seeds: { type: "string", default: "2000" },
       seconds: { type: "string", default: "1800" },
       workers: { type: "string", default: String(DEFAULT_WORKERS) },
@@ -137,6 +143,7 @@ function optionsFrom(args: readonly string[]): Options {
   });
   return {
     only: values.only.flatMap((ids) => ids.split(",")),
+    profile: values.profile === undefined ? undefined : profileOf(values.profile),
     // The same limits as in the simulator. With higher values it would refuse to run, and no bug would be found.
     seeds: parseInteger("seeds", values.seeds, 1, 10_000_000),
     seconds: parseInteger("seconds", values.seconds, 1, 86_400),

@@ -50,6 +50,7 @@ test.each([
   ["--workers", "65", "--workers must be a whole number from 1 to 64, not 65"],
   ["--seconds", "3000000", "--seconds must be a whole number from 1 to 86400, not 3000000"],
   ["--shrink", "100000", "--shrink must be a whole number from 0 to 86400, not 100000"],
+  ["--profile", "fast", "--profile must be one of default, calm"],
   ["--seeds", "2e3", "--seeds must be a whole number from 1 to 10000000, not 2e3"],
 ])("npm run mutants refuses %s %s", async (option, value, text) => {
   const program = join(root, "dist", "sim", "mutants", "main.js");
