@@ -311,7 +311,7 @@ test("a backup goes through pipes, and can be checked", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const path = join(folder, "backup");
   writeFileSync(path, backup);
-  expect((await quorate("check-backup", path)).stdout).toMatch(/intact\.\nIt has 1 keys, 0 jobs/);
+  expect((await quorate("check-backup", path)).stdout).toMatch(/intact\.\nIt has 1 key, 0 jobs/);
   writeFileSync(path, backup.subarray(0, -1));
   expect(await quorate("check-backup", path)).toMatchObject({ code: 1, stdout: "" });
 

@@ -114,7 +114,7 @@ export interface JobOptions {
   readonly group?: string | undefined;
   /** Jobs with a higher priority run first, but every eighth job is the one that has waited longest. Default `"normal"`. */
   readonly priority?: JobPriority | undefined;
-  /** Time in milliseconds until the job is due, up to 100 years. */
+  /** Time in milliseconds until the job is due, up to 100 years. Time without a leader does not count. */
   readonly delayMs?: number | undefined;
   /** The moment at which the job is due, on the clock of the leader. */
   readonly at?: Date | undefined;

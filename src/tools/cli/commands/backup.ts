@@ -24,7 +24,7 @@ import type { ClientFlags } from "../arguments.ts";
 import { finishReplacement, hasData, replaceData } from "../../../store/embed/data-folder.ts";
 import { saveState, STANDARD, withInput } from "../backups.ts";
 import { UsageError } from "../failures.ts";
-import { print, printError } from "../terminal.ts";
+import { counted, print, printError } from "../terminal.ts";
 
 /** The names of the files of `--keep`. Their order is that of their times. */
 const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
@@ -55,8 +55,8 @@ export function check(command: Command): void {
     .action(async (file, { json }) => {
       const { stateMachine, index, createdAt, content } = await withInput(file, checkBackup);
       if (json) return print(JSON.stringify({ stateMachine, index, createdAt, ...content }));
-      const { keys, jobs, deadLetters, schedules } = content ?? {};
-      const has = `${keys} keys, ${jobs} jobs, ${deadLetters} dead letters and ${schedules} schedules`;
+      const { keys = 0, jobs = 0, deadLetters = 0, schedules = 0 } = content ?? {};
+      const has = `${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}`;
       print(`The backup of ${new Date(createdAt).toISOString()} at log index ${index} is intact.
 It has ${content === undefined ? `the state of ${JSON.stringify(stateMachine)}` : has}.`);
     });
