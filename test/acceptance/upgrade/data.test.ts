@@ -1,5 +1,6 @@
 /** Tests the promises of docs/reference/versions.md with real members of 0.2.0, which have data of every kind and are killed under load. */
 
+import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -29,8 +30,8 @@ const SILENT = { info: () => undefined, warn: () => undefined, error: () => unde
 /** The names and types of `bank.mjs`. Clients run none of its code. */
 const bank = defineMachine("bank", {
   tables: { accounts: table<number>() },
-  commands: { deposit: (_, _name: string): number => 0 },
-  queries: { balance: (_, _name: string): number => 0 },
+  commands: { deposit: (_tables, _name: string): number => 0 },
+  queries: { balance: (_tables, _name: string): number => 0 },
 });
 
 let checkout = "";
@@ -127,7 +128,7 @@ class Load {
   #token = 0;
 
   add(name: Version, client: KvClient): void {
-    void client.queue("orders").work((job, tx) => void tx.increment(`done/${job.id}`));
+    void client.queue("orders").work((job, tx) => tx.increment(`done/${job.id}`));
     const reader = new Repeated(async () => {
       const operation = this.history.start(`${name} reader`, { op: "get", key: "shared" });
       const value = (await client.get("shared")).value as HistoryValue | undefined;
@@ -142,11 +143,11 @@ class Load {
     let deposits = 0;
     const customer = new Repeated(async () => {
       deposits += 1;
-      expect(await client.use(bank).deposit(name)).toBe(deposits);
+      assert.equal(await client.use(bank).deposit(name), deposits);
       const { id } = await client.queue("orders").enqueue(null, { maxAttempts: 20 });
       this.jobs.push(id);
       await client.lock("door").run(({ token }) => {
-        expect(token).toBeGreaterThan(this.#token);
+        assert(token > this.#token, `the token ${token} follows ${this.#token}`);
         this.#token = token;
       });
     });
@@ -181,11 +182,11 @@ async function checkJobs(client: KvClient, ids: readonly string[]): Promise<void
 
 /** Starts the old build on upgraded data: at once, and when the database has the new format version, too. */
 async function checkRefusals(deployment: Deployment, client: KvClient): Promise<void> {
+  const results = async () => (await client.verify()).members.map(({ result }) => result);
   const refuses = async (id: string): Promise<void> =>
     expect((await deployment.start(id, "old")).log).toContain("RAFT_FORMAT_VERSION");
   const recovers = async (id: string): Promise<void> => {
     void deployment.start(id, "new");
-    const results = async () => (await client.verify()).members.map(({ result }) => result);
     await expect.poll(results, PATIENT).toEqual(IDS.map(() => "equal"));
   };
   await deployment.end("n2", "SIGKILL");
@@ -202,9 +203,10 @@ async function checkRefusals(deployment: Deployment, client: KvClient): Promise<
   await recovers("n1");
 }
 
+const sumOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
+
 /** Returns checksums of the files and records in a data folder. LevelDB rearranges its files whenever it is opened. */
 async function contentOf(folder: string): Promise<Record<string, string>> {
-  const sumOf = (bytes: Uint8Array) => createHash("sha256").update(bytes).digest("hex");
   const content: Record<string, string> = {};
   for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
     const path = join(folder, name);
@@ -276,7 +278,6 @@ describe.runIf(commit === FIRST_RELEASE).each(["quorate node", "embed"] as const
       await checkRefusals(deployment, client);
       const { log, code } = await deployment.quorate("new", "verify", "--json");
       expect([code, JSON.parse(log)]).toMatchObject([0, { outcome: "equal" }]);
-      console.log(`${load.history.operations.length} reads and writes, ${load.jobs.length} jobs`);
     },
   );
 

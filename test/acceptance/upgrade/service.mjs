@@ -3,9 +3,9 @@
 import { embed } from "quorate";
 
 const db = await embed({ machines: new URL("./bank.mjs", import.meta.url) });
-process.once("SIGTERM", () => db.close());
+process.once("SIGTERM", () => void db.close());
 db.member.on("error", (error) => {
-  console.error(`${error.code}: ${error.message}`);
+  process.stderr.write(`${error.code}: ${error.message}\n`);
   process.exit(1);
 });
-await db.queue("orders").work((job, tx) => void tx.increment(`done/${job.id}`));
+await db.queue("orders").work((job, tx) => tx.increment(`done/${job.id}`));
