@@ -1,7 +1,7 @@
 /** The options of `npm run sim` and their validation. */
 
 import { parseArgs } from "node:util";
-import { PROFILES } from "./schedule/schedule.ts";
+import { profileOf, PROFILES } from "./schedule/schedule.ts";
 import type { Profile } from "./schedule/schedule.ts";
 import { scheduleOf } from "./seed-run.ts";
 import type { SeedTask } from "./seed-run.ts";
@@ -134,14 +134,6 @@ function shardOf(seed: number, runs: number, text = "1/1"): Pick<Options, "seed"
     throw new RangeError(`--shard ${text} needs a seed for each shard, but --runs is ${runs}`);
   const endOf = (shard: number): number => Math.floor((runs * shard) / count);
   return { seed: seed + endOf(number - 1), runs: endOf(number) - endOf(number - 1) };
-}
-
-export function profileOf(text: string): Profile {
-  const profile = PROFILES.find((name) => name === text);
-  if (profile !== undefined) return profile;
-  throw new RangeError(
-    `--profile must be one of ${PROFILES.join(", ")}, not ${JSON.stringify(text)}`,
-  );
 }
 
 /** Checks before the runs that the output files can be written. */

@@ -7,7 +7,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { messageOf } from "../../src/raft/errors.ts";
-import { profileOf } from "../command-line.ts";
+import { profileOf } from "../schedule/schedule.ts";
 import { removeScratch, scratchFolder } from "../util/scratch.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../util/parse-integer.ts";
 import { build, takeSources } from "./build.ts";

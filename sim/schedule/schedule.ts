@@ -332,3 +332,12 @@ export function idOf(slot: number): string {
 export function addressOf(slot: number, move: number = 0): string {
   return `n${slot + 1}:${move + 1}`;
 }
+
+/** Returns the profile that the option `--profile` names. Throws a `RangeError`. */
+export function profileOf(text: string): Profile {
+  const profile = PROFILES.find((name) => name === text);
+  if (profile !== undefined) return profile;
+  throw new RangeError(
+    `--profile must be one of ${PROFILES.join(", ")}, not ${JSON.stringify(text)}`,
+  );
+}

@@ -261,10 +261,12 @@ test("a search for an id that was used again also finds its earlier job", async 
   await queue.enqueue({}, { id: "a" });
   await queue.cancel("a");
   await queue.enqueue({}, { id: "a" });
+  const states = async () =>
+    (await ask("jobs", { queue: "reused", search: "a" })).items.map(({ state }) => state);
 
-  const { items } = await ask("jobs", { queue: "reused", search: "a" });
-
-  expect(items.map(({ state }) => state)).toEqual(["waiting", "cancelled"]);
+  expect(await states()).toEqual(["waiting", "cancelled"]);
+  await queue.cancel("a");
+  expect(await states()).toEqual(["cancelled", "cancelled"]);
 });
 
 test("a search through an endless list stops, and the next page continues it", async () => {

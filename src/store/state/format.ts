@@ -48,7 +48,7 @@ export class Format {
   #supported(version: number): number {
     if (version <= this.#highest) return version;
     const text = `the store has format version ${version}, and this version of quorate supports only ${this.#highest}`;
-    const advice = "start the version that the other members have; the data is unchanged";
+    const advice = "start the version that the other members have; it can go on with this data";
     throw new RaftError("RAFT_FORMAT_VERSION", `${text}: ${advice}`);
   }
 }

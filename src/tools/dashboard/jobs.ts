@@ -54,10 +54,15 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
     return { items: jobs, next: at + 1 < lists.length ? String(at + 1) : undefined };
   };
   const contains = matcherOf(search);
-  const matches = (job: KvJobInfo): boolean =>
-    (job.id !== exact?.id || job.state !== exact.state || job.isSuperseded) &&
-    [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
   const first = exact !== undefined && after === undefined ? [exact] : [];
+  // The lists contain this job, too. Earlier jobs can have the same id and state.
+  let [twin] = first;
+  const matches = (job: KvJobInfo): boolean => {
+    if (job.id !== twin?.id || job.state !== twin.state || job.isSuperseded)
+      return [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
+    twin = undefined;
+    return false;
+  };
   const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
   const { items, next } = await fillPage(after, read, search === "" ? undefined : matches, mayRead);
   return { queue, items: [...first, ...items].map(lineOf), next };

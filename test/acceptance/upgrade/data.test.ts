@@ -269,6 +269,7 @@ describe.runIf(commit === FIRST_RELEASE).each(["quorate node", "embed"] as const
 
       expect(checkLinearizability(load.history.operations)).toMatchObject({ type: "linearizable" });
       expect(held.signal.aborted).toBe(false);
+      expect(await Promise.race([waiting, Promise.resolve("waits")])).toBe("waits");
       const { token } = held;
       await held.release();
       expect((await waiting).token).toBeGreaterThan(token);

@@ -52,8 +52,12 @@ export function QueueView({ name }: { name: string }) {
           head={head}
           empty={queue ? none : "There is no such queue."}
         >
-          {list.answer?.items.map((line) => (
-            <JobRow key={line.isSuperseded ? line : line.id} line={line} isOpen={line.id === job} />
+          {list.answer?.items.map((line, at, all) => (
+            <JobRow
+              key={all.findIndex(({ id }) => id === line.id) === at ? line.id : at}
+              line={line}
+              isOpen={line.id === job}
+            />
           ))}
         </List>
       </section>
