@@ -13,7 +13,6 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { buildSync } from "esbuild";
 
 const DASHBOARD = "src/tools/dashboard/page";
 const PROJECTS = ["tsconfig.json", DASHBOARD];
@@ -65,21 +64,6 @@ function removeUnused(folders) {
   }
 }
 
-/** Joins the scripts of the dashboard and Preact to one file for browsers. */
-function bundleDashboard() {
-  buildSync({
-    entryPoints: [join(DASHBOARD, "main.tsx")],
-    outfile: join("dist", DASHBOARD, "main.js"),
-    bundle: true,
-    minify: true,
-    format: "esm",
-    target: "es2023",
-    banner: {
-      js: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
-    },
-  });
-}
-
 /** Runs a script, and ends the build if the script fails. */
 function run(...args) {
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
@@ -104,7 +88,6 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   rmSync(join("dist", DASHBOARD), { recursive: true, force: true });
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
-  bundleDashboard();
   run("bundle.mjs");
   run("dist/sim/playground/build.js");
   chmodSync(PROGRAM, 0o755);

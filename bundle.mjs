@@ -4,6 +4,7 @@
 
 import { cpSync, existsSync, readFileSync, rmSync, statSync } from "node:fs";
 import { dirname, join, posix, relative, resolve, sep } from "node:path";
+import { buildSync } from "esbuild";
 import { build } from "rolldown";
 
 const FOLDER = "dist/bundles";
@@ -30,8 +31,9 @@ const PROGRAMS = [
 ];
 /** Entry points for operators and tests. They may load more than they import, so that they do not split the bundles of a service. */
 const TOOLS = /^(?:sim|bench)\/|\/(?:tools|testing)\//;
+const DASHBOARD = "src/tools/dashboard/page";
 /** Files for browsers, which the bundles read. */
-const PAGES = ["src/tools/dashboard/page", "sim/report/page"];
+const PAGES = [DASHBOARD, "sim/report/page"];
 /** Matches code, but no comment, that finds a file by the URL of its own module. */
 const FINDS_FILES = /^(?!\s*(?:\*|\/[/*])).*new URL\(["`][^"`]+["`], import\.meta\.url\)/m;
 
@@ -69,6 +71,22 @@ function removeBareImports(files) {
   }
 }
 
+/** Joins the scripts of the dashboard and Preact to one file for browsers. */
+function bundleDashboard() {
+  buildSync({
+    entryPoints: [join(DASHBOARD, "main.tsx")],
+    outfile: join("dist", DASHBOARD, "main.js"),
+    bundle: true,
+    minify: true,
+    format: "esm",
+    target: "es2023",
+    banner: {
+      js: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
+    },
+  });
+}
+
+bundleDashboard();
 rmSync(FOLDER, { recursive: true, force: true });
 const { output } = await build({
   input: Object.fromEntries(entries.map((path) => [path, `./dist/${path}`])),
