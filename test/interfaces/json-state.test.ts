@@ -63,7 +63,10 @@ test("machines share neither the initial state nor the answers to queries", asyn
 
 test("a command without a JSON form is rejected when it is created", () => {
   const error = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
-  expect(() => jsonCommand(undefined)).toThrow(expect.objectContaining(error));
+  const cycle: unknown[] = [];
+  cycle.push(cycle);
+  for (const command of [undefined, { amount: 1n }, cycle])
+    expect(() => jsonCommand(command)).toThrow(expect.objectContaining(error));
 });
 
 async function startCounter(check?: (command: unknown) => boolean) {

@@ -1,13 +1,13 @@
 /** A state machine for state that is plain JSON. You write only what a command changes and what a query returns. */
 
-import { rejection } from "../errors.ts";
+import { messageOf, rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
 import type { StateRecord } from "./verification.ts";
 import type { Wait } from "./waiting.ts";
 
 declare const COMMAND: unique symbol;
 
-/** The bytes of a command for `jsonState`. The property exists only for the compiler. */
+/** The bytes of a command for `jsonState`. The `COMMAND` property carries the command's type, and does not exist at runtime. */
 export type JsonCommand<Command> = Uint8Array & { readonly [COMMAND]: Command };
 
 /** Options for `jsonState`. */
@@ -51,8 +51,8 @@ const MAX_QUOTED = 200;
  * await node.propose(jsonCommand({ add: 5 }));
  * ```
  *
- * `propose` only accepts the type of commands that `apply` has. So does a `RaftClient` that was created with `connect<typeof stateMachine>`.
- * Bytes that are not JSON are rejected. If the log contains them anyway, their result is `undefined`, and `apply` is not called.
+ * `propose` accepts only commands of the type that `apply` takes. The same is true for a `RaftClient` from `connect<typeof stateMachine>`.
+ * Bytes that are not JSON are rejected. If the log contains such bytes anyway, their result is `undefined`, and `apply` is not called.
  */
 export function jsonState<State extends object, Command, Result, Query = void, Answer = State>(
   options: JsonStateOptions<State, Command, Result, Query, Answer>,
@@ -93,12 +93,19 @@ export function jsonState<State extends object, Command, Result, Query = void, A
 
 /** Encodes a command for `jsonState`. Throws `RAFT_INVALID_COMMAND` if it cannot be converted to JSON. */
 export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
-  const text = JSON.stringify(command) as string | undefined;
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(command);
+  } catch (cause) {
+    throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON: ${messageOf(cause)}`, {
+      cause,
+    });
+  }
   if (text !== undefined) return Buffer.from(text) as Uint8Array as JsonCommand<Command>;
   throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON, not ${typeof command}`);
 }
 
-/** Each field of the state is a key. A field with an object has a key for each of its own fields instead, such as `seats.A1`. */
+/** Yields one record per field of the state. If a field holds an object, yields one record per property instead, such as `seats.A1`. */
 function* recordsOf(state: object): Generator<StateRecord> {
   for (const [name, value] of Object.entries(state) as [string, unknown][]) {
     const isMap = typeof value === "object" && value !== null && !Array.isArray(value);
@@ -108,7 +115,7 @@ function* recordsOf(state: object): Generator<StateRecord> {
   }
 }
 
-/** A restart can change the order of fields, because it forgets those that are `undefined`. */
+/** A replacer for `JSON.stringify` that sorts fields by name. A restart drops `undefined` fields, and so can change the order of fields. */
 function sorted(_: string, value: unknown): unknown {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
   return Object.fromEntries(
@@ -116,7 +123,7 @@ function sorted(_: string, value: unknown): unknown {
   );
 }
 
-/** Returns `undefined` if the bytes are not JSON: an exception would stop every member, again after each restart. */
+/** Parses a command. Returns `undefined` if the bytes are not JSON, because an exception would stop every member, even after a restart. */
 function commandFrom(payload: Uint8Array): { readonly value: unknown } | undefined {
   try {
     return { value: JSON.parse(Buffer.from(payload).toString()) as unknown };
