@@ -23,9 +23,9 @@ export interface TransportFixture {
   /** The clock that the transports get. It must advance by itself. */
   readonly clock: Clock;
   /**
-   * Returns a new transport for the member `name`, which the case starts itself. It must listen on `address`, which belonged
-   * to another transport before, or on a free address if `address` is missing. The suite uses the names n1, n2 and n3:
-   * certificates must contain them.
+   * Returns a new transport for the member `name`. The test case starts it. If `address` is given, the transport must listen there; another
+   * transport has used that address before. Otherwise it must listen on a free address. The suite uses the names n1, n2 and n3, so
+   * certificates must contain these names.
    */
   transport(name: string, address?: string): Transport;
   /** Returns the address on which a started transport listens. */
@@ -114,9 +114,10 @@ export class Node {
     );
   }
 
-  /** Sets the list of peers to these members, each with its address. */
+  /** Sets the list of peers to these members, each with its address. It leaves out this member, as a node does. */
   setPeers(...peers: readonly Node[]): void {
-    this.transport.setPeers(peers.map((peer) => peerAt(peer.name, peer.address)));
+    const others = peers.filter((peer) => peer !== this);
+    this.transport.setPeers(others.map((peer) => peerAt(peer.name, peer.address)));
   }
 }
 
@@ -215,8 +216,8 @@ export class World {
   }
 
   /**
-   * Resolves with the result of `look` as soon as that is neither false nor `undefined`, and calls `again` every `everyMs`
-   * until then. Rejects after `TIMEOUT_MS`.
+   * Polls `look` until its result is neither false nor `undefined`, and resolves with that result. Meanwhile calls `again` every `everyMs`.
+   * Rejects after `TIMEOUT_MS`.
    */
   async until<Found>(
     what: string,
@@ -238,7 +239,7 @@ export class World {
     }
   }
 
-  /** Sends a message repeatedly until one like it has arrived: of the same type and term. Returns the received one. */
+  /** Sends a message repeatedly until a message with the same type and term has arrived. Returns the received message. */
   deliver(
     from: Node,
     to: Node,
