@@ -143,7 +143,7 @@ test("founders name the address of a forgotten process once, and go on when it h
   start("n2", "n2", "n3");
   await n1.shows(
     new RegExp(
-      `already a cluster with n3 at ${at(2)}: if that is an old cluster .* stop its processes`,
+      `already a cluster with n3 at ${at(2)}: .* if that is an old cluster .* stop its processes`,
     ),
   );
 

@@ -59,7 +59,7 @@ test("a prepared member founds its cluster as soon as another member has done so
   expect(next(hear(recorded(b, record), founder))).toEqual({ type: "found", configuration });
   expect(next(hear(b, founder))).toMatchObject({
     reason: "admission",
-    text: "there is already a cluster with a at a:1: if that is an old cluster that you no longer need, stop its processes; otherwise add b to the cluster, or replace b if it was a member and has lost its data",
+    text: "there is already a cluster with a at a:1: add b to the cluster, or replace b if it was a member and has lost its data; if that is an old cluster that you no longer need, stop its processes",
   });
 });
 

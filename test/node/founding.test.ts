@@ -35,10 +35,10 @@ test("rule 73: blank members that list a member with data found no cluster, but 
   expect(waitsOf(cluster, "n1", "n2", "n3")).toEqual([
     undefined,
     expect.stringMatching(
-      /^there is already a cluster with n1 at n1:1: .* add n2 to the cluster, or replace n2 /,
+      /^there is already a cluster with n1 at n1:1: add n2 to the cluster, or replace n2 /,
     ),
     expect.stringMatching(
-      /^there is already a cluster with n1 at n1:1: .* add n3 to the cluster, or replace n3 /,
+      /^there is already a cluster with n1 at n1:1: add n3 to the cluster, or replace n3 /,
     ),
   ]);
   expect(await failureOf(cluster.node("n2").propose(bytes("new")))).toMatchObject({

@@ -6,9 +6,9 @@
  *   blank --record on disk--> prepared --confirmed by all members, or another one is founded--> founded
  * ```
  *
- * The member whose name sorts first coordinates: it makes the founding record, and founds the cluster when every listed
- * member has this record on its disk. A disk exchanges its record only for a later one from the same coordinator's disk.
- * A second cluster would therefore need a new disk for every member.
+ * The member whose name sorts first coordinates: it makes the founding record, and founds the cluster when every listed member has this
+ * record on its disk. A member replaces its record only with a later record from the same coordinator and disk. A second cluster would
+ * therefore need a new disk for every member.
  *
  * Messages may be lost, repeated and late. Members send their state when it changes, and repeat it at intervals.
  */
@@ -25,7 +25,7 @@ const MAX_ADDRESS_LENGTH = 512;
 export interface FoundingRecord {
   /** A new random text for each record. */
   readonly clusterUid: string;
-  /** The number of this record among those of its coordinator, from 1. */
+  /** Sequence number of this record, from 1. The coordinator increases it for each new record. */
   readonly attempt: number;
   /** All members, sorted by name. The first one is the coordinator. */
   readonly members: readonly Member[];
@@ -41,7 +41,7 @@ export interface FoundingState {
   readonly clusterUid: string;
 }
 
-/** A member with the states that it has received. */
+/** One member's view of the founding protocol: its own state, and the states that it has received from the other members. */
 export interface Founding {
   readonly own: FoundingState;
   /** The address of each listed member, by name. */
@@ -67,7 +67,7 @@ interface Waiting {
     | "lists"
     /** A cluster exists and must add this member. */
     | "admission"
-    /** A disk is prepared by a coordinator that no longer exists, or by one of another list. */
+    /** A member's disk has a founding record from a coordinator whose disk has since been replaced. */
     | "coordinator";
   /** Explains to an operator what this member waits for, and what to do. */
   readonly text: string;
@@ -141,7 +141,7 @@ export function nextStep(
   return waitForAgreement(founding) ?? coordinate(founding, newUid);
 }
 
-/** Makes a record, or founds the cluster if all members have confirmed it. Other members only wait for that. */
+/** Makes a record, or founds the cluster if all members have confirmed it. Only the coordinator does this; the other members wait. */
 function coordinate({ own, addresses, heard }: Founding, newUid: () => string): FoundingStep {
   const { record } = own;
   if (own.names[0] !== nameOf(own.id)) {
@@ -200,24 +200,30 @@ function waitForAgreement({ own, addresses, heard }: Founding): Waiting | undefi
   );
 }
 
-/** `places` are the members that have a cluster, with their addresses. Only the operator knows whether that cluster is still wanted. */
+/**
+ * Returns the step that waits until an existing cluster adds this member. `places` has the names and addresses of that cluster's members.
+ * Only the operator knows whether the cluster is still wanted.
+ */
 function waitForAdmission(own: FoundingState, places: readonly string[]): Waiting {
   const name = nameOf(own.id);
-  const who =
+  const [who, orElse] =
     places.length === 0
-      ? ""
-      : `there is already a cluster with ${places.join(", ")}: if that is an old cluster that you no longer need, stop its processes; otherwise `;
+      ? ["", ""]
+      : [
+          `there is already a cluster with ${places.join(", ")}: `,
+          "; if that is an old cluster that you no longer need, stop its processes",
+        ];
   const blank =
     own.record === undefined
       ? ""
       : `empty the data folder of ${name}, which has no commands yet, then `;
   return wait(
     "admission",
-    `${who}${blank}add ${name} to the cluster, or replace ${name} if it was a member and has lost its data`,
+    `${who}${blank}add ${name} to the cluster, or replace ${name} if it was a member and has lost its data${orElse}`,
   );
 }
 
-/** Returns the coordinator's record if it made the record itself and lists this member's disk. */
+/** Returns the coordinator's founding record, if the coordinator created that record and the record lists the member `own`. */
 function offeredBy(
   coordinator: FoundingState | undefined,
   own: NodeId,
@@ -227,7 +233,7 @@ function offeredBy(
   return isOffer ? coordinator?.record : undefined;
 }
 
-/** Whether a disk may exchange its record for another one. This rule prevents a second cluster. */
+/** Whether a member may replace its stored founding record with `record`. This rule prevents a second cluster. */
 function mayReplace(old: FoundingRecord | undefined, record: FoundingRecord): boolean {
   if (old === undefined) return true;
   return old.members[0]?.id === record.members[0]?.id && record.attempt > old.attempt;
